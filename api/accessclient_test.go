@@ -30,7 +30,6 @@ func testGuarded(t *testing.T, c api.Config, test func(*testing.T, *guardedServe
 	synctest.Test(t, func(t *testing.T) {
 		g := &guardedServer{node: newNode(), first: wire.NewCredential(wire.Pin{})}
 		g.first.ID = wire.FirstTokenID
-		g.node.do(&registry.SetRules{Level: registry.TokenRules})
 		c.Node = g.node
 		c.Access = api.AccessConfig{
 			Mode: cmp.Or(c.Access.Mode, api.AccessRequired), FirstTokens: [][32]byte{g.first.Hash()},

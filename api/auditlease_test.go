@@ -116,7 +116,6 @@ func TestRequestsForNoLiveLeaseCannotFloodTheAuditLog(t *testing.T) {
 
 func TestConsulLeaseChangesAreAudited(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.LatestRules})
 		server, err := consul.New(consul.Config{Node: g.node, Access: g.api})
 		if err != nil {
 			t.Fatal(err)
@@ -150,7 +149,6 @@ func TestConsulLeaseChangesAreAudited(t *testing.T) {
 
 func TestDestroyingAForeignConsulSessionIsAudited(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.LatestRules})
 		server, err := consul.New(consul.Config{Node: g.node, Access: g.api})
 		if err != nil {
 			t.Fatal(err)

@@ -15,7 +15,6 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/consul"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
 )
 
 func (g *guardedServer) putConsul(token wire.Credential, path, body string) {
@@ -32,10 +31,8 @@ func (g *guardedServer) putConsul(token wire.Credential, path, body string) {
 	}
 }
 
-// followAt raises the rules level, and makes the node get its results as a follower does.
-func (n *node) followAt(level uint32) {
-	n.do(&registry.SetRules{Level: level})
-
+// follow makes the node get its results as a follower does.
+func (n *node) follow() {
 	n.Mu.Lock()
 	defer n.Mu.Unlock()
 	n.forwards = true
@@ -75,7 +72,7 @@ func TestEveryChangeOfForeignTrafficIsAudited(t *testing.T) {
 	}
 	for _, transport := range []string{"HTTP", "session"} {
 		testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-			g.node.followAt(registry.LatestRules)
+			g.node.follow()
 			holder := g.addRole(wire.RoleService, "web-*")
 			for _, own := range []bool{true, false} {
 				id := fmt.Sprint("web-", own)
@@ -107,7 +104,7 @@ func TestEveryChangeOfForeignTrafficIsAudited(t *testing.T) {
 
 func TestForeignPingsAreAudited(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-		g.node.followAt(registry.LatestRules)
+		g.node.follow()
 		holder := g.addRole(wire.RoleService, "web-*")
 		for i, step := range [][2]string{
 			{"?meta.load=7", ""},
@@ -130,7 +127,6 @@ func TestForeignPingsAreAudited(t *testing.T) {
 
 func TestChangesOfTrafficInTheConsulAPIAreAudited(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.LatestRules})
 		const register, check = "agent/service/register", `"Name":"a","Check":{"TTL":"1m","Status":"passing"}`
 		for _, step := range [][3]string{
 			{register, `{` + check + `}`, ""},
@@ -155,7 +151,6 @@ func TestChangesOfTrafficInTheConsulAPIAreAudited(t *testing.T) {
 
 func TestClosingASessionWithAForeignInstanceIsAudited(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.LatestRules})
 		token := g.addRole(wire.RoleService, "web-*")
 		epoch := into[wire.Grant](g.do("PUT", "/v1/leases/web-1", `{"port":80,"leave_on_close_ms":0}`, showing(g.first)).is(201)).Epoch
 
@@ -174,7 +169,6 @@ func TestClosingASessionWithAForeignInstanceIsAudited(t *testing.T) {
 
 func TestReportsCannotFloodTheAuditLog(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.LatestRules})
 		holder, other, epoch := g.addRole(wire.RoleService, "*"), g.addRole(wire.RoleService, "*"), g.addLease("a")
 		patch := func(token wire.Credential, member string) {
 			g.do("PATCH", "/v1/leases/a", fmt.Sprintf(`{"epoch":%d,%s}`, epoch, member), showing(token)).is(200)
@@ -198,7 +192,6 @@ func TestReportsCannotFloodTheAuditLog(t *testing.T) {
 
 func TestIndeterminateBatchesAndPatchesAreAudited(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.LatestRules})
 		token, epoch := g.addRole(wire.RoleGateway), g.addLease("a")
 		g.addLease("b")
 		s, batch := g.dialSession(showing(token)), []object{{"id": "a"}, {"id": "new"}, {"id": "b"}}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestBackupTokenIsAReaderThatMayBackUp(t *testing.T) {
-	s := newTokenServer(t, registry.BackupTokenRules)
+	s := newTokenServer(t)
 	_, asReader := s.create(`{"role":"reader","backup":false}`)
 	_, asJob := s.create(`{"role":"reader","backup":true}`)
 	reader := into[wire.Access](s.do("GET", wire.PathAccess, "", asReader).is(200))
@@ -27,16 +27,11 @@ func TestBackupTokenIsAReaderThatMayBackUp(t *testing.T) {
 }
 
 func TestBackupTokenHasNoOtherRoleAndNoBindings(t *testing.T) {
-	s := newTokenServer(t, registry.BackupTokenRules)
+	s := newTokenServer(t)
 	for _, body := range []string{
 		`{"role":"operator","backup":true}`, `{"role":"reader","backup":true,"namespaces":["shop"]}`,
 		`{"role":"reader","backup":true,"ids":["*"]}`, `{"role":"` + registry.BackupRole + `"}`,
 	} {
 		s.do("POST", wire.PathTokens, body, s.first).refuses(wire.CodeInvalidRequest)
 	}
-}
-
-func TestBackupTokenWaitsUntilNoEarlierReleaseRuns(t *testing.T) {
-	s := newTokenServer(t, registry.BackupTokenRules-1)
-	s.do("POST", wire.PathTokens, `{"role":"reader","backup":true}`, s.first).refuses(wire.CodeInvalidRequest)
 }

@@ -160,8 +160,7 @@ func TestJoinThatABanOvertakesIsUndone(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
 		ann := s.arrive("ann", issuedNow())
 		ban := registry.Ban{Key: registry.BanKey{NS: "chat", Owner: "ann", Room: "doc:1"}, Until: int64(fromNow(time.Hour))}
-		// The node applies these when it asks for the rules level, after it has authorized the join.
-		s.node.unapplied = []registry.Command{&registry.SetRules{Level: registry.PeopleRules}, &registry.PutBan{Ban: ban}}
+		s.node.overtaking = &registry.PutBan{Ban: ban}
 		ann.join("doc:1").ok(t)
 		s.wantLeases("ann", "d")
 	})

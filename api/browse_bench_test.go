@@ -17,7 +17,7 @@ func BenchmarkBrowse(b *testing.B) {
 		count = 3000
 	}
 	node := backendtest.New(0)
-	node.Apply(&registry.Serve{Term: 1, ClusterID: "c1"}, &registry.SetRules{Level: registry.LatestRules})
+	node.Apply(&registry.Serve{Term: 1, ClusterID: "c1"})
 	for i := range 30 {
 		node.Apply(&registry.Grant{NS: "quiet", ID: fmt.Sprint("q-", i), TTL: 10_000, Spec: registry.Spec{Service: "pay"}})
 	}

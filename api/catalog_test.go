@@ -28,14 +28,10 @@ func newCatalogServer(t *testing.T) (*node, *client) {
 
 func TestTheRoutesOfAgentsFitTheDocument(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, c := newCatalogServer(t)
+		_, c := newCatalogServer(t)
 		const path = wire.PathCatalogNodes + "/m1"
 		epoch := c.register("agent:m1", `{"service":"rollcall-agent"}`).Epoch
 		update := fmt.Sprintf(`{"epoch":%d,"seq":2,"records":{"node/m1":{"Node":{"Address":"h"}},"service/web@m1":{"Service":{"Service":"web","Port":80}}}}`, epoch)
-		if p := c.do("PUT", path, update).refuses(wire.CodeInvalidRequest); !strings.Contains(p.Detail, "rules level 3") {
-			t.Errorf("before the upgrade: %s", p.Detail)
-		}
-		n.do(&registry.SetRules{Level: registry.LatestRules})
 		c.do("PUT", path, update).is(200)
 		c.do("PUT", path, fmt.Sprintf(`{"epoch":%d}`, epoch)).refuses(wire.CodeStaleSequence)
 		c.do("PUT", path, `{}`).invalid("epoch")
@@ -62,7 +58,6 @@ func TestTheRoutesOfAgentsFitTheDocument(t *testing.T) {
 func TestAFullCatalogTakesOnlyChangesOfStoredRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, c := newCatalogServer(t)
-		n.do(&registry.SetRules{Level: registry.LatestRules})
 		epoch := c.register("agent:m1", `{"service":"rollcall-agent"}`).Epoch
 		put := func(id, checks string) *reply {
 			return c.do("PUT", wire.PathCatalogNodes+"/m1", fmt.Sprintf(

@@ -25,12 +25,11 @@ type troubledCluster struct {
 	admin, team option
 }
 
-func testTroubledCluster(t *testing.T, level uint32, test func(*testing.T, *troubledCluster)) {
+func testTroubledCluster(t *testing.T, test func(*testing.T, *troubledCluster)) {
 	describe := func(info *wire.NodeInfo) {
 		info.Failing = &[]wire.FailingTask{{Task: "notify", Subject: "mail", Problem: "cannot send", Cause: foreignAddress, Cure: "check it"}}
 	}
 	testGuarded(t, api.Config{Describe: describe}, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: level})
 		g.node.members.Nodes = []wire.Node{
 			{ID: "n1", Role: "leader", Gossip: "alive"}, {ID: "n2", Role: "voter", Gossip: "alive"}, {ID: "n3", Role: "voter", Gossip: "dead"},
 		}
@@ -89,7 +88,7 @@ func (c *troubledCluster) silence(who option, members string) *reply {
 }
 
 func TestBoundSilenceCoversOnlyTheTeamsThings(t *testing.T) {
-	testTroubledCluster(t, registry.LatestRules, func(t *testing.T, c *troubledCluster) {
+	testTroubledCluster(t, func(t *testing.T, c *troubledCluster) {
 		for _, match := range []string{wire.MatchAny, wire.MatchID, wire.MatchService, wire.MatchMachine, wire.MatchTag} {
 			for _, name := range []string{"n3", "mail", "default", "node", "receiver"} {
 				for _, plan := range []string{"", `,"schedule":"* * * * *"`} {
@@ -109,7 +108,7 @@ func TestBoundSilenceCoversOnlyTheTeamsThings(t *testing.T) {
 }
 
 func TestBoundTokenCannotChangeASilenceOfTheCluster(t *testing.T) {
-	testTroubledCluster(t, registry.LatestRules, func(t *testing.T, c *troubledCluster) {
+	testTroubledCluster(t, func(t *testing.T, c *troubledCluster) {
 		list := func() []wire.Silence {
 			return into[wire.Silences](c.do("GET", "/v1/silences?planned=true", "", c.team).is(200)).Silences
 		}
@@ -147,32 +146,15 @@ func TestBoundTokenCannotChangeASilenceOfTheCluster(t *testing.T) {
 }
 
 func TestSilenceOfAnEarlierReleaseStillCoversANode(t *testing.T) {
-	testTroubledCluster(t, registry.LatestRules, func(_ *testing.T, c *troubledCluster) {
+	testTroubledCluster(t, func(_ *testing.T, c *troubledCluster) {
 		until := wire.Time(time.Now().AddDate(100, 0, 0).UnixMilli())
 		c.node.do(ledger.Silence(wire.Silence{NS: wire.DefaultNS, Match: wire.MatchAny, Name: "n3", Until: until, Author: "team"}))
 		c.wantSilenced("instance n3, node n3")
 	})
 }
 
-func TestBoundSilenceOfANodeIsRefusedBelowItsRulesLevel(t *testing.T) {
-	testTroubledCluster(t, registry.BoundSilenceRules-1, func(t *testing.T, c *troubledCluster) {
-		for _, name := range []string{"n2", "n3", "mail"} {
-			c.silence(c.team, fmt.Sprintf(`"name":%q,"for_ms":60000`, name)).refuses(wire.CodeForbidden)
-		}
-		if s := into[wire.Silence](c.silence(c.team, `"name":"web","for_ms":60000`).is(200)); s.SparesCluster {
-			t.Errorf("an earlier release could not end %+v", s)
-		}
-		c.silence(c.team, `"match":"id","name":"n3","for_ms":60000`).is(200)
-		c.wantSilenced("instance n3")
-
-		c.silence(c.admin, `"name":"n3","for_ms":60000`).is(200)
-		c.do("DELETE", "/v1/silences?name=n3", "", c.team).refuses(wire.CodeForbidden)
-		c.wantSilenced("instance n3, node n3")
-	})
-}
-
 func TestOnlyUnboundTokenDismissesAnIncidentOfTheCluster(t *testing.T) {
-	testTroubledCluster(t, registry.LatestRules, func(_ *testing.T, c *troubledCluster) {
+	testTroubledCluster(t, func(_ *testing.T, c *troubledCluster) {
 		for _, in := range c.open() {
 			path := fmt.Sprintf("/v1/incidents/%d/dismiss", in.ID)
 			if in.Subject.Kind != wire.SubjectNode {
@@ -187,7 +169,7 @@ func TestOnlyUnboundTokenDismissesAnIncidentOfTheCluster(t *testing.T) {
 }
 
 func TestNoRouteShowsABoundTokenTheErrorOfAReceiver(t *testing.T) {
-	testTroubledCluster(t, registry.LatestRules, func(t *testing.T, c *troubledCluster) {
+	testTroubledCluster(t, func(t *testing.T, c *troubledCluster) {
 		open := c.open()
 		failing := open[slices.IndexFunc(open, func(in wire.Incident) bool { return in.Source == wire.SourceReceiver })]
 		revealing := []string{

@@ -17,7 +17,6 @@ const (
 
 func newDeliveryServer(t *testing.T) (*node, *client) {
 	n, c := newServer(t)
-	n.do(&registry.SetRules{Level: registry.PresenceRules})
 	return n, c
 }
 
@@ -54,7 +53,6 @@ func TestMessageWaitsForAnOwner(t *testing.T) {
 
 func TestWhoSeesWhatWaitsForOwners(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.PresenceRules})
 		g.do("POST", mailToAnn, `{"body":1}`, showing(g.first)).is(201)
 		bound := g.addRole(wire.RoleService, "a")
 		for token, want := range map[*wire.Credential]int{new(g.addRole(wire.RoleOperator)): 1, new(g.addRole(wire.RoleReader)): 0, &bound: 0} {
@@ -85,7 +83,10 @@ func TestSessionSendsToOwnersAndServices(t *testing.T) {
 		l.request("send", object{"body": 1}).refused(t, wire.CodeInvalidRequest, "to")
 		l.request("send", object{"to": "a", "owner": "ann", "body": 1}).refused(t, wire.CodeInvalidRequest, "to")
 		l.request("send", object{"owner": "ann", "service": "lobby", "body": 1}).refused(t, wire.CodeInvalidRequest, "service")
-		l.request("send", object{"owner": "/owner/ann", "body": 1}).refused(t, wire.CodeInvalidRequest, "owner")
+		l.request("send", object{"owner": "ann*", "body": 1}).refused(t, wire.CodeInvalidRequest, "owner")
+		if got := l.request("send", object{"owner": registry.OwnerMailbox("ann"), "body": 1}).ok(t); got.number(t, "recipients") != 0 {
+			t.Errorf("an owner with the name of ann's mailbox: got %v, want no recipients", got)
+		}
 	}
 }
 
@@ -101,8 +102,6 @@ func TestRefusedDeliveries(t *testing.T) {
 	limit := func(l registry.MailLimits) {
 		n.do(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{Mail: l}})
 	}
-	refuses(mailToAnn, wire.CodeInvalidRequest, "rules level 3")
-	n.do(&registry.SetRules{Level: registry.PresenceRules})
 	refuses("/v1/services/a%0Ab/messages", wire.CodeInvalidRequest, "want")
 	refuses("/v1/mailboxes/%2Fowner%2Fann/messages", wire.CodeInvalidRequest, "want")
 

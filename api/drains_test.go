@@ -13,15 +13,10 @@ func TestChecksAndDrainsDoNotUndoEachOther(t *testing.T) {
 	testGuarded(t, api.Config{Access: api.AccessConfig{Mode: api.AccessOptional}}, func(t *testing.T, g *guardedServer) {
 		const fail, pass = `"check":{"status":"critical","output":"503"}`, `"check":{"status":"passing"}`
 		const drain, undo = `"state":"draining"`, `"state":"alive"`
-		epoch := g.register("web-1", `{"continues":1}`).Epoch // an older rules level ignores it
+		epoch := g.register("web-1", `{"continues":1}`).Epoch
 		patch := func(member string) *reply {
 			return g.do("PATCH", "/v1/leases/web-1", fmt.Sprintf(`{"epoch":%d,%s}`, epoch, member))
 		}
-		patch(fail).invalid("check")
-		g.do("PUT", "/v1/leases/web-2", "{"+fail+"}").invalid("check")
-		g.do("PUT", "/v1/drains/web-1", "").refuses(wire.CodeInvalidRequest)
-
-		g.node.do(&registry.SetRules{Level: registry.DrainRules})
 		wantState := func(after, want string) {
 			t.Helper()
 			l := g.alive("").Alive[0]
@@ -95,7 +90,6 @@ func TestAKeptDrainHoldsEveryInstanceWithAnAddress(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			testGuarded(t, api.Config{Access: api.AccessConfig{Mode: api.AccessOptional}}, func(t *testing.T, g *guardedServer) {
-				g.node.do(&registry.SetRules{Level: registry.LatestRules})
 				wantState := func(want string) {
 					t.Helper()
 					if got := g.alive("?service=web").Alive; len(got) != 1 || got[0].State != want {
@@ -116,13 +110,11 @@ func TestAKeptDrainHoldsEveryInstanceWithAnAddress(t *testing.T) {
 	}
 }
 
-func TestAKeptDrainOfAPingedIDNeedsAnAddressAndTheRulesLevel(t *testing.T) {
+func TestAKeptDrainOfAPingedIDNeedsAnAddress(t *testing.T) {
 	testGuarded(t, api.Config{Access: api.AccessConfig{Mode: api.AccessOptional}}, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.DrainRules})
 		g.do("POST", "/v1/leases/web-1/ping?ttl=1m&port=80", "").is(201)
-		g.do("PUT", "/v1/drains/web-1", "").refuses(wire.CodeInvalidRequest)
+		g.do("PUT", "/v1/drains/web-1", "").is(200)
 
-		g.node.do(&registry.SetRules{Level: registry.PingedDrainRules})
 		g.do("POST", "/v1/leases/backup/ping?ttl=1m", "").is(201)
 		g.do("PUT", "/v1/drains/backup", "").invalid("id")
 	})

@@ -16,8 +16,7 @@ func leavePath(c *client, id string) string {
 }
 
 func TestLeaveAsFailed(t *testing.T) {
-	n, c := newServer(t)
-	n.apply(&registry.SetRules{Level: registry.FailureRules})
+	_, c := newServer(t)
 	for given, want := range map[string]string{
 		"":                             "",
 		"panic:\tnil map\xff\n":        "panic: nil map",
@@ -51,18 +50,9 @@ func TestLeaveAsFailed(t *testing.T) {
 	}
 }
 
-func TestFailureIsAPlainLeaveDuringAnUpgrade(t *testing.T) {
-	n, c := newServer(t)
-	n.apply(&registry.SetRules{Level: registry.FailureRules - 1})
-	end := into[wire.Certificate](c.do("DELETE", leavePath(c, "a")+"&failed=true&reason=x", "").is(200))
-	if end.Cause != "left" || end.Failed || end.Reason != "" {
-		t.Errorf("end record %+v", end)
-	}
-}
-
 func TestCriticalCheckIsOnLeaseAndEndRecord(t *testing.T) {
 	n, c := newServer(t)
-	n.apply(&registry.SetRules{Level: registry.PresenceRules}, &registry.Grant{
+	n.apply(&registry.Grant{
 		NS: "default", ID: "a", TTL: 10_000, Draining: true, Spec: registry.Spec{Check: registry.CheckResult{Critical: true, Output: "disk full"}},
 	})
 	lease := into[wire.Lease](c.do("GET", "/v1/leases/a", "").is(200))

@@ -59,7 +59,6 @@ func TestOwnersAreListedInPages(t *testing.T) {
 
 func TestDeclaredDeviceStaysExplained(t *testing.T) {
 	n, c := newServer(t)
-	n.do(&registry.SetRules{Level: registry.FleetRules})
 	c.do("POST", "/v1/expectations", `{"expectations":[{"subject":{"kind":"instance","name":"v1"}}]}`).is(200)
 	for _, id := range []string{"v1", "v2"} {
 		n.do(&registry.Leave{NS: "default", ID: id, Epoch: c.register(id, `{"owner":"`+id+`"}`).Epoch, Failed: true, Reason: "battery"})
@@ -78,10 +77,7 @@ func TestDeclaredDeviceStaysExplained(t *testing.T) {
 
 func TestWaitingMessagesAreListedAndCanceled(t *testing.T) {
 	const path = "/v1/owners/valve/messages"
-	n, c := newServer(t)
-	n.do(&registry.SetRules{Level: registry.FleetRules - 1})
-	c.do("DELETE", path+"/00000000-0000-4000-8000-000000000001", "").invalid("cancel")
-	n.do(&registry.SetRules{Level: registry.FleetRules})
+	_, c := newServer(t)
 	c.register("valve", `{"owner":"valve"}`)
 	first := into[wire.Delivered](c.do("POST", path, `{"body":"open","strict":true}`).is(201)).ID
 	second := into[wire.Delivered](c.do("POST", path, `{"body":"close"}`).is(201)).ID

@@ -2,7 +2,6 @@ package api_test
 
 import (
 	"net/url"
-	"strings"
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -19,12 +18,6 @@ func TestOperatorForgetsAnOfflineOwner(t *testing.T) {
 				t.Errorf("%s: got %+v, want forgotten=%v and %d deleted", path, got, forgotten, deleted)
 			}
 		}
-
-		s.node.do(&registry.SetRules{Level: registry.ForgetRules - 1})
-		if p := s.do("DELETE", path, "", admin).refuses(wire.CodeInvalidRequest); !strings.Contains(p.Detail, "needs rules level 6") {
-			t.Errorf("below the level: %s", p.Detail)
-		}
-		s.node.do(&registry.SetRules{Level: registry.ForgetRules})
 
 		device := s.node.do(&registry.Grant{NS: "chat", ID: "valve", TTL: 60_000, Spec: registry.Spec{Owner: "valve"}}).Lease
 		s.do("POST", "/v1/owners/valve/messages?ns=chat", `{"body":1}`, admin).is(201)

@@ -105,7 +105,6 @@ func (w *world) keepEvents(n uint32) {
 // newWorld returns a world with n items of each dimension. It has to be closed.
 func newWorld(t testing.TB, n int, grown ...dimension) (w *world, closeWorld func()) {
 	w = &world{node: newNode(), t: t, values: map[string]any{}}
-	w.do(&registry.SetRules{Level: registry.LatestRules})
 	w.keepEvents(300_000) // so that responses are the same at every size
 	w.do(&registry.LimitNamespaces{Max: 1_000_000})
 	closeWorld = w.open()

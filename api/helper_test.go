@@ -44,7 +44,8 @@ type node struct {
 
 	forwards bool // results are encoded and decoded, as between a leader and a follower
 
-	unapplied []registry.Command // applied by the next Await that succeeds
+	unapplied  []registry.Command // applied by the next Await that succeeds
+	overtaking registry.Command   // applied just before the command of the next Do
 
 	missing   int    // so many records are not found
 	onMissing func() // what happens then
@@ -156,6 +157,10 @@ func (n *node) Do(ctx context.Context, cmd registry.Command, taken func()) (regi
 	}
 	defer taken()
 
+	if n.overtaking != nil {
+		n.apply(n.overtaking)
+		n.overtaking = nil
+	}
 	results := n.apply(cmd).Results
 	if n.forwards {
 		forwarded, err := registry.DecodeResults(registry.AppendResults(nil, results))

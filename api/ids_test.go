@@ -7,23 +7,13 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
 )
 
 // loginIDs are subjects as login providers issue them, sorted.
 var loginIDs = []string{"YW5u==", "a#EXT#@b", "ann+chat@example.org", "auth0|5f7c", "o'brien@example.org"}
 
-func TestLoginIDsWaitForTheRulesLevel(t *testing.T) {
-	_, c := newServer(t)
-	for _, id := range loginIDs {
-		c.do("PUT", "/v1/leases/"+url.PathEscape(id), "").invalid("id")
-		c.do("POST", "/v1/mailboxes/"+url.PathEscape(id)+"/messages", `{"body":1}`).invalid("id")
-	}
-}
-
 func TestLoginIDsInPaths(t *testing.T) {
-	n, c := newServer(t)
-	n.do(&registry.SetRules{Level: registry.PresenceRules})
+	_, c := newServer(t)
 	session := c.openJSONSession()
 	for _, id := range loginIDs {
 		g := c.register(url.QueryEscape(id), `{"service":"web","address":"10.0.0.5","port":80}`)
@@ -44,8 +34,7 @@ func TestLoginIDsInPaths(t *testing.T) {
 }
 
 func TestLoginIDsInQueries(t *testing.T) {
-	n, c := newServer(t)
-	n.do(&registry.SetRules{Level: registry.PresenceRules})
+	_, c := newServer(t)
 	for _, id := range loginIDs {
 		c.register(url.PathEscape(id), `{}`)
 	}

@@ -29,10 +29,9 @@ func (n *node) kill(ns, id, service string) {
 	n.do(&registry.Evict{NS: ns, ID: id})
 }
 
-// testIncidents runs a test on a server at the latest rules level, which takes requests with and without a token.
+// testIncidents runs a test on a server that takes requests with and without a token.
 func testIncidents(t *testing.T, test func(*testing.T, *guardedServer)) {
 	testGuarded(t, api.Config{Access: api.AccessConfig{Mode: api.AccessOptional}}, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.IncidentRules})
 		test(t, g)
 	})
 }
@@ -215,24 +214,6 @@ func TestInvalidRequestsAboutIncidentsNameTheField(t *testing.T) {
 			g.do(r.method, r.target, r.body).invalid(field)
 		}
 	})
-}
-
-func TestIncidentsAreReadOnlyBelowTheirRulesLevel(t *testing.T) {
-	n, c := newServer(t)
-	n.kill("default", "web-1", "web")
-	if page := c.incidents(""); page.Replicated || page.Open != 1 {
-		t.Errorf("got %+v", page)
-	}
-	c.do("GET", "/v1/incidents/1", "").is(200)
-	for _, line := range []string{
-		"POST /v1/incidents/1/dismiss", `POST /v1/silences {"name":"web","for_ms":1000}`, "DELETE /v1/silences?name=web",
-		`POST /v1/expectations {"expectations":[]}`, "DELETE /v1/expectations?kind=lock&name=a",
-	} {
-		r := parseUnread(line)
-		if p := c.do(r.method, r.target, r.body).refuses(wire.CodeInvalidRequest); !strings.Contains(p.Detail, "needs rules level 4") {
-			t.Errorf("%s: %s", line, p.Detail)
-		}
-	}
 }
 
 func TestDismissalDoesNotCoverALaterExpectation(t *testing.T) {

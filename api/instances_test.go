@@ -19,7 +19,6 @@ type stage struct {
 
 func newStage(t *testing.T, keep registry.Retention) stage {
 	n, c := newServer(t)
-	n.do(&registry.SetRules{Level: registry.LatestRules})
 	n.do(&registry.Serve{Term: 1, ClusterID: "c1", Retention: keep})
 	return stage{n, c}
 }

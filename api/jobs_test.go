@@ -38,7 +38,6 @@ func TestPingTurnsAScheduleIntoATTL(t *testing.T) {
 
 func TestZoneOfACalendarEventReplacesTZ(t *testing.T) {
 	testIncidents(t, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.LatestRules})
 		g.ping("schedule=Thu+02:30+Asia/Tokyo&tz=Europe/Berlin").is(201)
 		if j := g.job("job"); j.Schedule != "Thu 02:30 Asia/Tokyo" || j.TZ != "Asia/Tokyo" || j.DueAt.Time().Format("Mon 15:04") != "Wed 17:30" {
 			t.Errorf("pinged: %+v", j)
@@ -142,15 +141,9 @@ func TestInvalidRequestsAboutJobsNameTheField(t *testing.T) {
 	})
 }
 
-func TestJobsAreOnlyReadAtRulesLevel3(t *testing.T) {
-	c := newPingServer(t)
+func TestPingedLeaseIsShownAsAJob(t *testing.T) {
+	_, c := newServer(t)
 	c.ping("ttl=1h").is(201)
-	c.ping("schedule=@daily").invalid("schedule")
-	c.ping("grace=1h").refuses(wire.CodeInvalidRequest)
-	c.report("", "").invalid("run")
-	c.do("POST", "/v1/jobs/job/pause", "").invalid("pause")
-	c.do("DELETE", "/v1/jobs/job", "").invalid("retire")
-	c.do("POST", wire.PathPingKeys, `{"jobs":["job"]}`).invalid("ping-key")
 	if j := c.job("job"); j.State != wire.JobOK || j.TTLMS != 3_600_000 || len(j.Runs) != 1 {
 		t.Errorf("a pinged lease: %+v", j)
 	}
@@ -184,7 +177,6 @@ func TestOnlyTheServiceOfAJobMayUseItsID(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-				g.node.do(&registry.SetRules{Level: registry.LatestRules})
 				bound := func(service string) option {
 					return showing(g.addToken(registry.Token{Role: wire.RoleService, IDs: []string{"*"}, Services: []string{service}}))
 				}
@@ -210,38 +202,31 @@ func TestOnlyTheServiceOfAJobMayUseItsID(t *testing.T) {
 	}
 }
 
-func TestOptionsOfJobsNeedRulesLevel5(t *testing.T) {
+func TestOptionsOfJobsAreAccepted(t *testing.T) {
 	testIncidents(t, func(t *testing.T, g *guardedServer) {
-		for _, refused := range []bool{true, false} {
-			for _, r := range [][2]string{
-				{pingPath + "?await_retry=true"},
-				{pingPath + "?schedule=daily"},
-				{pingPath + "?schedule=0+0+*+*+5L"},
-				{"/v1/jobs/job/runs", `{"id":"a","heartbeat":true}`},
-				{wire.PathExpectations, `"service":"db"`},
-				{wire.PathExpectations, `"tags":["a"]`},
-				{wire.PathExpectations, `"await_retry":true`},
-				{wire.PathExpectations, `"schedule":"daily"`},
-			} {
-				if r[0] == wire.PathExpectations {
-					r[1] = `{"expectations":[{"subject":{"kind":"job","name":"job"},` + r[1] + `}]}`
-				}
-				if got := g.do("POST", r[0], r[1]); strings.Contains(string(got.body), "needs rules level 5") != refused || got.StatusCode >= 300 != refused {
-					t.Errorf("%v: %s", r, got.body)
-				}
+		for _, r := range [][2]string{
+			{pingPath + "?await_retry=true"},
+			{pingPath + "?schedule=daily"},
+			{pingPath + "?schedule=0+0+*+*+5L"},
+			{"/v1/jobs/job/runs", `{"id":"a","heartbeat":true}`},
+			{wire.PathExpectations, `"service":"db"`},
+			{wire.PathExpectations, `"tags":["a"]`},
+			{wire.PathExpectations, `"await_retry":true`},
+			{wire.PathExpectations, `"schedule":"daily"`},
+		} {
+			if r[0] == wire.PathExpectations {
+				r[1] = `{"expectations":[{"subject":{"kind":"job","name":"job"},` + r[1] + `}]}`
 			}
-			g.node.do(&registry.SetRules{Level: registry.JobOptionRules})
+			if got := g.do("POST", r[0], r[1]); got.StatusCode >= 300 {
+				t.Errorf("%v: got %s, want a success", r, got.body)
+			}
 		}
 	})
 }
 
-func TestSignsOfLifeNeedRulesLevel6(t *testing.T) {
+func TestSuccessDoesNotHideAStuckRunThatIsAlive(t *testing.T) {
 	testIncidents(t, func(t *testing.T, g *guardedServer) {
 		const sign = `{"id":"a","alive":true,"duration_ms":7200000}`
-		g.node.do(&registry.SetRules{Level: registry.JobOptionRules})
-		g.do("POST", "/v1/jobs/job/runs?max_duration=1h", sign).refuses(wire.CodeInvalidRequest)
-
-		g.node.do(&registry.SetRules{Level: registry.RunAliveRules})
 		g.do("POST", "/v1/jobs/job/runs?max_duration=1h", sign).is(200)
 		g.ping("").is(200)
 		if got := g.do("GET", "/v1/jobs/job", ""); !strings.Contains(string(got.body), `"state":"hung"`) {
@@ -252,7 +237,6 @@ func TestSignsOfLifeNeedRulesLevel6(t *testing.T) {
 
 func TestPingOfAFailureThatAwaitsARetry(t *testing.T) {
 	testIncidents(t, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.LatestRules})
 		g.ping("grace=1h&await_retry=true&exit=1").is(201)
 		if j := g.job("job"); j.RetryUntil != wallStart+3_600_000 || j.LastRun.Result != wire.RunFailed {
 			t.Errorf("the job is %+v", j)

@@ -37,7 +37,6 @@ func wantRooms(t *testing.T, response object, want string) {
 
 func testJoins(t *testing.T, c api.Config, test func(*testing.T, *ticketServer)) {
 	testTickets(t, api.AccessRequired, c, func(t *testing.T, s *ticketServer) {
-		s.node.do(&registry.SetRules{Level: registry.PeopleRules})
 		test(t, s)
 	})
 }
@@ -111,13 +110,11 @@ func TestJoinAgainChangesNothing(t *testing.T) {
 	})
 }
 
-func TestJoinNeedsItsRulesLevel(t *testing.T) {
+func TestBanThatOvertakesAJoinEndsOnlyItsRoom(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
 		ann := s.connect("ann", joining("*"))
-		ann.request("join", joinOf(ann.prefix+"d", "a")).refused(t, wire.CodeInvalidRequest, "op")
-		// The node applies these when it asks for the rules level.
 		ban := registry.Ban{Key: registry.BanKey{NS: "chat", Owner: "ann", Room: "a"}, Until: int64(fromNow(time.Hour))}
-		s.node.unapplied = []registry.Command{&registry.SetRules{Level: registry.PeopleRules}, &registry.PutBan{Ban: ban}}
+		s.node.overtaking = &registry.PutBan{Ban: ban}
 		ann.request("join", joinOf(ann.prefix+"d", "a", "b")).ok(t)
 		s.wantLeases("ann", "d d.b")
 	})

@@ -3,6 +3,7 @@ package api_test
 import (
 	"fmt"
 	"net/http"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -51,11 +52,11 @@ func TestLifeOfALease(t *testing.T) {
 	if cert.Cause != "left" || cert.LastSeq != 5 || cert.Epoch != g.Epoch {
 		t.Fatalf("certificate %+v", cert)
 	}
-	if again := into[wire.Certificate](c.do("DELETE", leave, "").is(200)); again != cert {
+	if again := into[wire.Certificate](c.do("DELETE", leave, "").is(200)); !reflect.DeepEqual(again, cert) {
 		t.Fatalf("left again: %+v, first %+v", again, cert)
 	}
 	gone := into[wire.Gone](c.do("GET", "/v1/leases/web-1", "").is(200))
-	if gone.State != "left" || *gone.Certificate != cert || gone.Seq != 5 {
+	if gone.State != "left" || !reflect.DeepEqual(*gone.Certificate, cert) || gone.Seq != 5 {
 		t.Fatalf("gone %+v", gone)
 	}
 	if p := c.beat("web-1", g.Epoch, 6).refuses(wire.CodeLeaseEnded); *p.Certificate != cert {

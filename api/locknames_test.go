@@ -105,35 +105,31 @@ func TestExpectedLockKeepsItsName(t *testing.T) {
 }
 
 func TestSilenceTakesTheNameOfALock(t *testing.T) {
-	// An earlier leader matches only the key.
-	for level, listed := range map[uint32]string{registry.PlannedSilenceRules: freeLockKey, registry.LockNameRules: freeLockName} {
-		testIncidents(t, func(t *testing.T, g *guardedServer) {
-			g.node.do(&registry.SetRules{Level: level})
-			expectFreeLock(g)
-			g.node.kill("default", "agent:db1", "rollcall-agent")
+	testIncidents(t, func(t *testing.T, g *guardedServer) {
+		expectFreeLock(g)
+		g.node.kill("default", "agent:db1", "rollcall-agent")
 
-			silence := func(name string) {
-				g.do("POST", wire.PathSilences, fmt.Sprintf(`{"name":%q,"for_ms":3600000}`, name)).is(200)
-			}
-			silence(freeLockKey)
-			silence(freeLockName)
-			if list := into[wire.Silences](g.do("GET", wire.PathSilences, "").is(200)).Silences; len(list) != 1 || list[0].Name != listed {
-				t.Errorf("level %d lists %+v", level, list)
-			}
+		silence := func(name string) {
+			g.do("POST", wire.PathSilences, fmt.Sprintf(`{"name":%q,"for_ms":3600000}`, name)).is(200)
+		}
+		silence(freeLockKey)
+		silence(freeLockName)
+		if list := into[wire.Silences](g.do("GET", wire.PathSilences, "").is(200)).Silences; len(list) != 1 || list[0].Name != freeLockName {
+			t.Errorf("got %+v, want one silence with the name of the lock", list)
+		}
 
-			g.node.evaluate()
-			if !g.incidents("?subject=" + freeLockKey).Incidents[0].Silenced {
-				t.Errorf("level %d has not silenced the lock", level)
-			}
-			if level == registry.LockNameRules && g.incidents("?subject=db1").Incidents[0].Silenced {
-				t.Error("the machine db1 is silenced too")
-			}
+		g.node.evaluate()
+		if !g.incidents("?subject=" + freeLockKey).Incidents[0].Silenced {
+			t.Error("the lock is not silenced")
+		}
+		if g.incidents("?subject=db1").Incidents[0].Silenced {
+			t.Error("the machine db1 is silenced too")
+		}
 
-			for set, ended := range map[string]string{freeLockName: freeLockKey, freeLockKey: url.QueryEscape(freeLockName), "a+b": "a+b"} {
-				silence(set)
-				g.do("DELETE", "/v1/silences?name="+ended, "").is(200)
-				g.do("DELETE", "/v1/silences?name="+ended, "").refuses(wire.CodeNotFound)
-			}
-		})
-	}
+		for set, ended := range map[string]string{freeLockName: freeLockKey, freeLockKey: url.QueryEscape(freeLockName), "a+b": "a+b"} {
+			silence(set)
+			g.do("DELETE", "/v1/silences?name="+ended, "").is(200)
+			g.do("DELETE", "/v1/silences?name="+ended, "").refuses(wire.CodeNotFound)
+		}
+	})
 }

@@ -15,7 +15,6 @@ import (
 // newLockServer returns a server without sockets, whose cluster knows locks.
 func newLockServer(t *testing.T) (*node, *client) {
 	n := newNode()
-	n.do(&registry.SetRules{Level: registry.LockRules})
 	_, c := servePipes(t, api.Config{Node: n})
 	return n, c
 }
@@ -43,8 +42,7 @@ func TestLockIsReadByItsName(t *testing.T) {
 }
 
 func TestContenderIsMarkedAlsoInItsEndRecord(t *testing.T) {
-	n, c := newLockServer(t)
-	n.do(&registry.SetRules{Level: registry.LatestRules})
+	_, c := newLockServer(t)
 
 	for id, body := range map[string]string{"job:a": `{"lock":"job"}`, "job:b": `{}`} {
 		grant, want := c.register(id, body), body != `{}`
@@ -157,13 +155,4 @@ func TestInvalidLockRequestsNameTheField(t *testing.T) {
 	c.do("GET", turnPath(c.register("job:plain", ""), 0), "").invalid("id")
 	c.do("GET", "/v1/leases/job:plain/lock", "").invalid("epoch")
 	c.do("PUT", "/v1/leases/job:plain", `{"lock":"job"}`).refuses(wire.CodeIDTaken)
-}
-
-func TestLocksAreNotProposedBelowTheirRulesLevel(t *testing.T) {
-	n, c := newServer(t)
-	before := n.Replica.Index()
-	c.do("PUT", "/v1/leases/job:a", `{"lock":"job"}`).invalid("lock")
-	if n.Replica.Index() != before {
-		t.Error("an entry was committed that older nodes cannot decode")
-	}
 }

@@ -45,7 +45,6 @@ func TestLoopChecksEachRequest(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				config := api.Config{Access: api.AccessConfig{Mode: api.AccessRequired}, Rates: api.Rates{Renewals: c.renewals}}
 				p := serveHTTPS(t, listenOnPipes(), config, false)
-				p.node.do(&registry.SetRules{Level: registry.TokenRules})
 				p.node.do(&registry.CreateToken{Token: registry.Token{
 					ID: token.ID, Hash: token.Hash(), Role: wire.RoleService, Namespaces: []string{wire.DefaultNS}, IDs: []string{"a"},
 					ExpiresAt: time.Now().Add(time.Minute).UnixMilli(),

@@ -84,7 +84,6 @@ func TestLoopGuardsMessages(t *testing.T) {
 			logs = append(logs, new(auditBuffer))
 			c.Logger = slog.New(slog.NewTextHandler(logs[len(logs)-1], &slog.HandlerOptions{Level: slog.LevelDebug}))
 			c.Access, c.Rates = api.AccessConfig{Mode: api.AccessRequired, Audit: c.Logger}, api.Rates{Requests: 1.5} // three at once
-			c.Node.(*node).do(&registry.SetRules{Level: registry.TokenRules})
 			c.Node.(*node).do(&registry.CreateToken{Token: registry.Token{
 				ID: token.ID, Hash: token.Hash(), Role: wire.RoleService, Namespaces: []string{wire.DefaultNS}, IDs: []string{"a0"},
 			}})

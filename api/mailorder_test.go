@@ -13,10 +13,6 @@ const strictMessage = `{"body":"open","strict":true}`
 
 func TestStrictMessageHidesLaterOnes(t *testing.T) {
 	n, c := newServer(t)
-	if p := c.do("POST", boxOfA+"/messages", strictMessage).refuses(wire.CodeInvalidRequest); p.Field != "strict" {
-		t.Errorf("refused with %+v", p)
-	}
-	n.do(&registry.SetRules{Level: registry.StrictRules})
 	c.mail("a", strictMessage)
 	c.mail("a", `{"body":"close"}`)
 	if page := c.read(boxOfA + "/messages"); offsets(page) != "1" || !page.Messages[0].Strict || page.Next != 1 {
@@ -35,7 +31,6 @@ func TestStrictMessageHidesLaterOnes(t *testing.T) {
 
 func TestTicketCannotSendStrictMessages(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(_ *testing.T, s *ticketServer) {
-		s.node.do(&registry.SetRules{Level: registry.StrictRules})
 		ann := bearing(s.sign("ann", object{"send": []string{"*"}}))
 		s.do("POST", "/v1/owners/bob/messages", `{"body":1}`, ann).is(201)
 		s.do("POST", "/v1/owners/bob/messages", strictMessage, ann).refuses(wire.CodeForbidden)

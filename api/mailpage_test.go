@@ -13,19 +13,15 @@ func TestPageOfMailIsBoundedByBytes(t *testing.T) {
 		c.mail("a", `{"body":"`+strings.Repeat("x", 1000)+`"}`)
 	}
 
-	python := header("User-Agent", "rollcall-python")
 	for name, tt := range map[string]struct {
 		query    string
 		options  []option
 		messages int
 	}{
-		"no bound":                 {"?wait_ms=1", nil, 50},
-		"a bound":                  {"", []option{header(wire.HeaderPageBytes, "5100")}, 4},
-		"less than one message":    {"", []option{header(wire.HeaderPageBytes, "1")}, 1},
-		"a smaller limit":          {"?limit=2", []option{header(wire.HeaderPageBytes, "5100")}, 2},
-		"an older inbox in Python": {"?wait_ms=1", []option{python}, 19},
-		"a newer inbox in Python":  {"?wait_ms=1", []option{python, header(wire.HeaderPageBytes, "1000000")}, 50},
-		"a raw request in Python":  {"", []option{python}, 50},
+		"no bound":              {"?wait_ms=1", nil, 50},
+		"a bound":               {"", []option{header(wire.HeaderPageBytes, "5100")}, 4},
+		"less than one message": {"", []option{header(wire.HeaderPageBytes, "1")}, 1},
+		"a smaller limit":       {"?limit=2", []option{header(wire.HeaderPageBytes, "5100")}, 2},
 	} {
 		page := into[wire.MessagesPage](c.do("GET", boxOfA+"/messages"+tt.query, "", tt.options...).is(200))
 		if len(page.Messages) != tt.messages || page.Next != uint64(tt.messages) {

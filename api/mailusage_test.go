@@ -20,7 +20,6 @@ func (s *ticketServer) mailUsage(query string, who wire.Credential) wire.MailUsa
 
 func TestOwnerMailIsLimitedOnEveryTransport(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
-		s.node.do(&registry.SetRules{Level: registry.SenderRules})
 		for i := range 300 {
 			s.node.do(&registry.Grant{NS: "chat", ID: fmt.Sprint(i), TTL: 120_000, Spec: registry.Spec{Owner: fmt.Sprint("idle", i), Service: "lobby"}})
 		}
@@ -45,7 +44,6 @@ func TestOwnerMailIsLimitedOnEveryTransport(t *testing.T) {
 
 func TestRefusedSendNamesTheQuota(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
-		s.node.do(&registry.SetRules{Level: registry.SenderRules})
 		s.node.do(&registry.SetQuotas{Quotas: registry.Quotas{MailBytes: 200}})
 		s.node.do(&registry.LimitNamespaces{Max: 1})
 		s.node.do(&registry.Grant{NS: "shop", ID: "worker", TTL: 120_000, Spec: registry.Spec{Service: "lobby"}})
@@ -68,9 +66,8 @@ func TestOperatorSeesAndDeletesMail(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
 		const each = 1 + registry.ChargeOverhead
 		admin, eve := showing(s.first), bearing(s.sign("eve", object{"send": []string{"*"}}))
-		s.do("POST", "/v1/owners/never/messages", `{"body":1}`, eve).is(201) // below the level nobody is charged
-		s.do("DELETE", "/v1/mail?ns=chat&owner=never", "", admin).refuses(wire.CodeInvalidRequest)
-		s.node.do(&registry.SetRules{Level: registry.SenderRules})
+		// Mail that was stored below rules level 4 has no sender.
+		s.node.do(&registry.Deliver{NS: "chat", Owner: "never", Message: registry.MessageID{1}, TTL: 60_000, Body: registry.Body{Data: []byte("1")}})
 		s.node.do(&registry.Grant{NS: "chat", ID: "phone", TTL: 120_000, Spec: registry.Spec{Owner: "bob"}})
 		for range 2 {
 			s.do("POST", "/v1/owners/bob/messages", `{"body":1}`, eve).is(201)
@@ -120,7 +117,6 @@ func TestOperatorSeesAndDeletesMail(t *testing.T) {
 
 func TestRefusedLeaseNamesTheQuota(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
-		s.node.do(&registry.SetRules{Level: registry.SenderRules})
 		s.node.do(&registry.SetQuotas{Quotas: registry.Quotas{Leases: 1}})
 		s.node.do(&registry.LimitNamespaces{Max: 1})
 		s.node.do(&registry.Grant{NS: "shop", ID: "worker", TTL: 120_000})

@@ -9,12 +9,10 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
 )
 
 func TestNearMissOfANameGetsOneThatWorks(t *testing.T) {
-	n, c := newServer(t)
-	n.do(&registry.SetRules{Level: registry.LatestRules})
+	_, c := newServer(t)
 
 	const ms, withUnit = ", in milliseconds", ", with a unit such as 90s"
 	for _, test := range []struct{ request, given, field, meant, unit string }{

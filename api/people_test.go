@@ -11,15 +11,11 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
 )
 
 // testPeople is testTickets on a secured cluster with statuses, profiles and bans.
 func testPeople(t *testing.T, test func(*testing.T, *ticketServer)) {
-	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
-		s.node.do(&registry.SetRules{Level: registry.PeopleRules})
-		test(t, s)
-	})
+	testTickets(t, api.AccessRequired, api.Config{}, test)
 }
 
 func (p *person) updateDevice(members object) object {
@@ -176,23 +172,5 @@ func TestTicketWithAThousandFriends(t *testing.T) {
 		ann.request("send", object{"owner": friends[999], "body": 1}).ok(t)
 		ann.request("send", object{"owner": "josé", "body": 1}).ok(t)
 		ann.request("send", object{"owner": "jose", "body": 1}).refused(t, wire.CodeForbidden, "")
-	})
-}
-
-func TestPeopleWaitForTheRulesLevel(t *testing.T) {
-	testTickets(t, api.AccessOpen, api.Config{}, func(t *testing.T, s *ticketServer) {
-		ann := s.arrive("ann", object{"join": []string{"*"}, "send": []string{"*"}, "public_profile": object{"name": "Ann"}}, "lobby")
-		ann.beat(1).ok(t)
-		ann.updateDevice(choosing("busy")).refused(t, wire.CodeInvalidRequest, "status")
-		ann.request("register", object{"idle": true}).refused(t, wire.CodeInvalidRequest, "status")
-		ann.join("doc:1").refused(t, wire.CodeInvalidRequest, "service")
-		ann.request("send", object{"owner": "josé", "body": 1}).refused(t, wire.CodeInvalidRequest, "owner")
-		s.do("POST", "/v1/bans?ns=chat", `{"owner":"ann"}`).refuses(wire.CodeInvalidRequest)
-
-		s.node.do(&registry.SetRules{Level: registry.PeopleRules})
-		ann.beat(2).ok(t)
-		if got := s.firstInLobby().Profile; got["name"] != "Ann" {
-			t.Errorf("after the upgrade the profile is %v", got)
-		}
 	})
 }

@@ -18,10 +18,7 @@ import (
 var lobbyPeople = object{"view": "people", "service": "lobby"}
 
 func testPeopleView(t *testing.T, test func(*testing.T, *ticketServer)) {
-	testJoins(t, api.Config{}, func(t *testing.T, s *ticketServer) {
-		s.node.do(&registry.SetRules{Level: registry.MetaOrderRules})
-		test(t, s)
-	})
+	testJoins(t, api.Config{}, test)
 }
 
 // nextPeople returns the next event of a watch, and its people as JSON.
@@ -84,8 +81,6 @@ func TestPeopleViewSendsOnlyWhatDiffers(t *testing.T) {
 func TestPeopleViewRefusals(t *testing.T) {
 	testJoins(t, api.Config{}, func(t *testing.T, s *ticketServer) {
 		ann := s.arrive("ann", joining("lobby"))
-		ann.request("watch", lobbyPeople).refused(t, wire.CodeInvalidRequest, "view")
-		s.node.do(&registry.SetRules{Level: registry.MetaOrderRules})
 		ann.request("watch", object{"view": "people"}).refused(t, wire.CodeInvalidRequest, "service")
 		ann.request("watch", object{"view": "people", "service": "staff"}).refused(t, wire.CodeForbidden, "")
 		ann.request("register", object{"written": object{"seq": 1, "age_ms": object{"x": -1}}}).refused(t, wire.CodeInvalidRequest, "written.age_ms")

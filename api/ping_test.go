@@ -10,17 +10,9 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
 )
 
 const pingPath = "/v1/leases/job/ping"
-
-func newPingServer(t *testing.T) *client {
-	n, c := newServer(t)
-	c.ping("").invalid("ping") // older nodes could not decode the command
-	n.do(&registry.SetRules{Level: registry.PingRules})
-	return c
-}
 
 func (c *client) ping(query string, options ...option) *reply {
 	c.t.Helper()
@@ -28,7 +20,7 @@ func (c *client) ping(query string, options ...option) *reply {
 }
 
 func TestPingParameters(t *testing.T) {
-	c := newPingServer(t)
+	_, c := newServer(t)
 	if l := into[wire.Lease](c.ping("").is(201)); l.TTLMS != wire.DefaultPingTTL.Milliseconds() || !l.Pinged {
 		t.Errorf("a first ping without a TTL: %+v", l)
 	}
@@ -61,7 +53,7 @@ func TestPingParameters(t *testing.T) {
 }
 
 func TestPingReportsFailures(t *testing.T) {
-	c := newPingServer(t)
+	_, c := newServer(t)
 	for query, reason := range map[string]string{
 		"failed=true": "", "failed=true&reason=disk+full": "disk full", "exit=7": "exit code 7", "exit=-1&reason=oh": "exit code -1: oh",
 		"exit=TERM&reason=timeout": "killed by signal 15 (SIGTERM): timeout", "exit=SIGSYS": "killed by signal 31 (SIGSYS)", "exit=RTMIN+3": "killed by signal 37 (SIGRTMIN+3)",
@@ -75,7 +67,7 @@ func TestPingReportsFailures(t *testing.T) {
 }
 
 func TestPingIgnoresAnyBody(t *testing.T) {
-	c := newPingServer(t)
+	_, c := newServer(t)
 	c.ping("ttl=1h").is(201)
 	for media, body := range map[string][]byte{
 		"application/x-www-form-urlencoded": []byte("ttl=1s"), wire.TypeJSON: []byte("{"), "": {0}, "text/plain": bytes.Repeat([]byte("log\n"), 2<<20),
@@ -90,7 +82,7 @@ func TestPingIgnoresAnyBody(t *testing.T) {
 }
 
 func TestPingsAndEpochsRefuseEachOther(t *testing.T) {
-	c := newPingServer(t)
+	_, c := newServer(t)
 	epoch := into[wire.Lease](c.ping("").is(201)).Epoch
 	c.beat("job", epoch, 1).invalid("epoch")
 	c.do("PUT", "/v1/leases/child", fmt.Sprintf(`{"parent":{"id":"job","epoch":%d}}`, epoch)).invalid("parent")
@@ -104,7 +96,6 @@ func TestPingsAndEpochsRefuseEachOther(t *testing.T) {
 
 func TestForeignFailureReportsAreAudited(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.PingRules})
 		own, admin := g.addRole(wire.RoleService, "job"), g.addRole(wire.RoleAdmin)
 		for _, token := range []wire.Credential{own, admin} {
 			g.ping("", showing(token)).is(201)

@@ -85,8 +85,7 @@ func TestPingStoresTheCleanEndOfItsOutput(t *testing.T) {
 }
 
 func TestPingKeyReachesOnlyItsJobsOnAnOpenCluster(t *testing.T) {
-	n, c := newServer(t)
-	n.do(&registry.SetRules{Level: registry.IncidentRules})
+	_, c := newServer(t)
 	key := into[wire.PingKey](c.do("POST", "/v1/ping-keys?ns=shop", `{"jobs":["job","nas-*"]}`).is(201))
 	for _, path := range []string{"job", "/job", "none/job", key.ID + "/job", key.Key + "a/job", key.Key + "/job2", key.Key + "/nas"} {
 		c.do("POST", "/ping/"+path+"?create=1", "").refuses(wire.CodeNotFound)
@@ -113,7 +112,6 @@ func TestPingKeyReachesOnlyItsJobsOnAnOpenCluster(t *testing.T) {
 
 func TestPingKeysAndTokensAreKeptApart(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.IncidentRules})
 		token := g.addToken(registry.Token{Role: wire.RoleAdmin, Namespaces: []string{"default"}})
 		key, admin := g.addPingKey(`{"jobs":["job"]}`, showing(token)), showing(g.first)
 		g.ping("", header("Authorization", "Bearer "+key.Key)).refusesCaller(wire.ReasonUnknownToken)
@@ -133,7 +131,6 @@ func TestPingKeyIsNeverShownAgain(t *testing.T) {
 	var shown auditBuffer
 	config := api.Config{Access: api.AccessConfig{Mode: api.AccessOptional}, Logger: slog.New(slog.NewJSONHandler(&shown, &slog.HandlerOptions{Level: slog.LevelDebug}))}
 	testGuarded(t, config, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.IncidentRules})
 		key := g.addPingKey(`{"jobs":["job"]}`)
 		send := func(method, paths string) {
 			for path := range strings.FieldsSeq(strings.ReplaceAll(paths, "KEY", key.Key)) {
@@ -208,8 +205,6 @@ func TestPingKeyCannotStandInForAnInstance(t *testing.T) {
 func TestPingKeyGivesItsJobsAServiceAndTags(t *testing.T) {
 	testIncidents(t, func(t *testing.T, g *guardedServer) {
 		const body = `{"jobs":["*"],"service":"nas","tags":["storage"]}`
-		g.do("POST", wire.PathPingKeys, body).invalid("service")
-		g.node.do(&registry.SetRules{Level: registry.JobOptionRules})
 		key := g.addPingKey(body)
 		g.ping("service=db").is(201)
 		for id, want := range map[string]string{"new": "nas [storage]", "job": "db [storage]"} {

@@ -13,12 +13,10 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
 )
 
 func newPresenceServer(t *testing.T) (*node, *client) {
 	n, c := newServer(t)
-	n.do(&registry.SetRules{Level: registry.PresenceRules})
 	return n, c
 }
 
@@ -78,13 +76,8 @@ func TestBatchOfChildren(t *testing.T) {
 }
 
 func TestInvalidPresenceRequests(t *testing.T) {
-	n, c := newServer(t)
+	_, c := newServer(t)
 	g := c.register("p", "")
-	c.do("PUT", "/v1/leases/a", `{"owner":"ann"}`).invalid("owner") // below the rules level
-	c.do("PUT", "/v1/leases/a", `{"leave_on_close_ms":0}`).invalid("leave_on_close_ms")
-	c.do("POST", "/v1/registrations", `{"leases":[{"id":"a"}]}`).invalid("leases")
-	c.do("PATCH", "/v1/leases/p", fmt.Sprintf(`{"epoch":%d,"merge_meta":{}}`, g.Epoch)).invalid("merge_meta")
-	n.do(&registry.SetRules{Level: registry.PresenceRules})
 	child := c.register("child", `{`+parentMember(g)+`}`)
 	for _, bad := range [][3]string{
 		{"/v1/leases", `{"parent":"p"}`, "parent"},
@@ -92,7 +85,7 @@ func TestInvalidPresenceRequests(t *testing.T) {
 		{"/v1/leases", `{` + parentMember(child) + `}`, "parent"},
 		{"/v1/leases", `{"lock":"job",` + parentMember(g) + `}`, "parent"},
 		{"/v1/leases", `{"lock":"job","leave_on_close_ms":0}`, "leave_on_close_ms"},
-		{"/v1/leases", `{"owner":"two words"}`, "owner"},
+		{"/v1/leases", `{"owner":"ann*"}`, "owner"},
 		{"/v1/registrations", `{"leases":[]}`, "leases"},
 		{"/v1/registrations", `{"leases":[` + strings.Repeat(`{},`, wire.MaxRegistrations) + `{}]}`, "leases"},
 		{"/v1/registrations", `{"leases":[{"id":"a"},{"id":"a"}]}`, "leases[1].id"},
@@ -170,7 +163,6 @@ func TestLeaveOnClose(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newNode()
-				n.do(&registry.SetRules{Level: registry.PresenceRules})
 				_, c := servePipes(t, api.Config{Node: n})
 				g := c.register("tab", `{"leave_on_close_ms":2000}`)
 				s := c.openJSONSession()
@@ -204,7 +196,6 @@ func TestPacedSnapshotsDoNotDelayTheLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const watches = 60 // their snapshots exceed the burst
 		n := newNode()
-		n.do(&registry.SetRules{Level: registry.PresenceRules})
 		for i := range 900 {
 			n.do(backendtest.Grant(i))
 		}
@@ -238,7 +229,6 @@ func TestPacedSnapshotsDoNotDelayTheLeave(t *testing.T) {
 func TestRetryOfAFailedHeartbeatPreventsTheLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode()
-		n.do(&registry.SetRules{Level: registry.PresenceRules})
 		_, c := servePipes(t, api.Config{Node: n})
 		s := c.openJSONSession()
 		epoch := s.request("register", object{"id": "tab", "leave_on_close_ms": 2000}).ok(t).number(t, "epoch")

@@ -35,7 +35,6 @@ func (s *ticketServer) wantProfile(room, want string) {
 func TestOlderTicketDoesNotUndoANewProfile(t *testing.T) {
 	for _, later := range []time.Duration{time.Millisecond, 2 * time.Second} {
 		testPeople(t, func(t *testing.T, s *ticketServer) {
-			s.node.do(&registry.SetRules{Level: registry.ProfileRules})
 			signed := s.sign("ann", named("Ann", "a", "b"))
 			old := s.arrive("ann", named("Ann", "a", "b"), "a")
 			time.Sleep(later)
@@ -60,7 +59,6 @@ func TestOlderTicketDoesNotUndoANewProfile(t *testing.T) {
 
 func TestRefreshUpdatesTheProfileEvenIfItsTicketLooksOlder(t *testing.T) {
 	testPeople(t, func(t *testing.T, s *ticketServer) {
-		s.node.do(&registry.SetRules{Level: registry.ProfileRules})
 		ann, undated := s.arrive("ann", named("Ann", "a"), "a"), named("Anne", "a")
 		delete(undated, "iat")
 
@@ -71,7 +69,6 @@ func TestRefreshUpdatesTheProfileEvenIfItsTicketLooksOlder(t *testing.T) {
 
 func TestAliasStaysInItsRoom(t *testing.T) {
 	testPeople(t, func(t *testing.T, s *ticketServer) {
-		s.node.do(&registry.SetRules{Level: registry.ProfileRules})
 		hidden := s.arrive("ann", named("Owl", "advice"), "advice")
 		time.Sleep(2 * time.Second)
 		s.secondTab(named("Ann", "work"), "work")
@@ -79,20 +76,5 @@ func TestAliasStaysInItsRoom(t *testing.T) {
 
 		s.wantProfile("advice", "Owl")
 		s.wantProfile("work", "Ann")
-	})
-}
-
-func TestProfilesWorkBelowTheLevelOfTheirOrder(t *testing.T) {
-	testPeople(t, func(t *testing.T, s *ticketServer) {
-		s.node.do(&registry.SetRules{Level: registry.ProfileRules - 1})
-		old := s.arrive("ann", named("Ann", "a"), "a")
-		old.request("auth", object{"ticket": s.sign("ann", named("Anne", "a"))}).ok(t)
-		s.wantProfile("a", "Anne")
-
-		s.node.do(&registry.SetRules{Level: registry.ProfileRules})
-		time.Sleep(2 * time.Second)
-		s.secondTab(named("Anna", "a"), "a")
-		old.beat(1).ok(t)
-		s.wantProfile("a", "Anna")
 	})
 }

@@ -10,12 +10,10 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
-	"github.com/rollcall/rollcall/registry"
 )
 
 func TestAckUpToEndsAMessageThatWasPushedAgain(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.RedeliveryRules})
 		s := g.dialSession(showing(g.first))
 		s.register("a")
 		sent := s.request(wire.OpSend, object{"to": "a", "body": 1}).ok(t)
@@ -36,7 +34,6 @@ func TestAckUpToEndsAMessageThatWasPushedAgain(t *testing.T) {
 func TestInspectingAMailboxIsNoRedelivery(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
 		const box = "/v1/mailboxes/a"
-		g.node.do(&registry.SetRules{Level: registry.RedeliveryRules})
 		token := showing(g.first)
 		s := g.dialSession(token)
 		id := s.request(wire.OpSend, object{"to": "a", "body": 1}).ok(t)["id"].(string)
@@ -59,7 +56,6 @@ func TestInspectingAMailboxIsNoRedelivery(t *testing.T) {
 
 func TestPushThatTheSDKDiscardsIsNoRedelivery(t *testing.T) {
 	n, c := newServer(t)
-	n.do(&registry.SetRules{Level: registry.RedeliveryRules})
 	sdk, err := clientsdk.New(clientsdk.Config{Endpoints: []string{c.base}, Session: true})
 	if err != nil {
 		t.Fatal(err)

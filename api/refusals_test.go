@@ -11,7 +11,6 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
 )
 
 type refusals map[string]int
@@ -66,7 +65,6 @@ func TestRefusalsBeforeTheNodeCountOnce(t *testing.T) {
 
 func TestEachRefusedItemOfABatchCounts(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.LatestRules})
 		epoch, s := g.addLease("a"), g.dialSession(showing(g.first))
 		s.request(wire.OpHeartbeats, object{"beats": [][2]uint64{{epoch, 1}, {epoch + 1000, 1}, {epoch + 1001, 1}}}).ok(t)
 		s.request(wire.OpRegistrations, object{"if_none_match": "*", "leases": []object{{"id": "a"}, {"id": "b"}}}).ok(t)

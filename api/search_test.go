@@ -127,7 +127,6 @@ func TestSearchFindsEveryLock(t *testing.T) {
 
 func TestSearchShowsOnlyWhatTheTokenCovers(t *testing.T) {
 	testGuarded(t, api.Config{}, func(_ *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.LatestRules})
 		for _, ns := range []string{"default", "b", "secret"} {
 			g.node.do(&registry.Grant{NS: ns, ID: "x-id", TTL: 60_000})
 			g.node.sendTo(ns, "x-1")

@@ -404,7 +404,6 @@ func TestListOfAPersonInARoomIsNotShortened(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const count = 80
 		n := newNode()
-		n.do(&registry.SetRules{Level: registry.LatestRules})
 		for i := range count {
 			n.do(&registry.Grant{NS: wire.DefaultNS, ID: fmt.Sprint("tab-", i), TTL: 60_000, Spec: registry.Spec{Service: "design", Owner: "ann"}})
 		}

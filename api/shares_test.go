@@ -147,7 +147,6 @@ func TestWaitingRequestsFillOnlyTheirTenantsShare(t *testing.T) {
 	for line, share := range map[string]int{"PUT /v1/leases/a": 40, "POST /v1/leases": 40, "GET /v1/alive?min_revision=99": 655} {
 		synctest.Test(t, func(t *testing.T) {
 			g := &guardedServer{node: newNode()}
-			g.node.do(&registry.SetRules{Level: registry.TokenRules})
 			_, g.client = servePipes(t, api.Config{
 				Node: stalledNode{g.node}, Limits: api.Limits{TenantShare: 1}, Access: api.AccessConfig{Mode: api.AccessRequired},
 			})
@@ -182,7 +181,6 @@ func (n countingNode) Do(ctx context.Context, c registry.Command, queued func())
 func TestRedeliveriesFillOnlyTheirTenantsShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, waiting := &guardedServer{node: newNode()}, new(atomic.Int32)
-		g.node.do(&registry.SetRules{Level: registry.RedeliveryRules})
 		_, g.client = servePipes(t, api.Config{
 			Node: countingNode{stalledNode{g.node}, waiting}, Limits: api.Limits{TenantShare: 1}, Access: api.AccessConfig{Mode: api.AccessRequired},
 		})

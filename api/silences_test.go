@@ -33,7 +33,6 @@ func rfc3339(t wire.Time) string { return t.Time().Format(time.RFC3339Nano) }
 func TestPlannedSilencesOfOneNameStandBesideEachOther(t *testing.T) {
 	const hour = 3_600_000
 	testIncidents(t, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.PlannedSilenceRules})
 		now := g.setSilence(`"for_ms":3600000,"reason":"plain"`).CreatedAt
 		later := g.setSilence(fmt.Sprintf(`"for_ms":3600000,"reason":"later","from":%q`, rfc3339(now+48*hour)))
 		start := (now + 2*hour).Time()
@@ -77,9 +76,6 @@ func TestSenselessPlansAreRefused(t *testing.T) {
 			}
 		}
 		soon := fmt.Sprintf(`"from":%q`, rfc3339(g.setSilence(`"for_ms":60000`).Until))
-		refused(`"for_ms":1000,"schedule":"@daily"`, "rules level 5")
-		refused(`"for_ms":1000,`+soon, "rules level 5")
-		g.node.do(&registry.SetRules{Level: registry.PlannedSilenceRules})
 		refused(`"for_ms":0,"schedule":"@daily"`, "for_ms")
 		for members, want := range map[string]string{
 			`"schedule":"@daily",` + soon:     "not both",

@@ -13,7 +13,6 @@ import (
 
 func TestALaggingNodeUndoesNoKeptDrain(t *testing.T) {
 	testGuarded(t, api.Config{Access: api.AccessConfig{Mode: api.AccessOptional}}, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.DrainRules})
 		epoch := g.addLease("web-1")
 
 		g.node.lagBehind(ledger.KeepDrain(wire.DefaultNS, "web-1", &wire.Drain{ID: "web-1"}))
@@ -23,7 +22,6 @@ func TestALaggingNodeUndoesNoKeptDrain(t *testing.T) {
 
 func TestALaggingNodeKnowsTheLeaseThatItPatches(t *testing.T) {
 	testGuarded(t, api.Config{Access: api.AccessConfig{Mode: api.AccessOptional}}, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.DrainRules})
 		epoch := g.addLease("other") + 1
 
 		meta := []registry.Pair{{Key: "registered-by", Value: "consul"}}

@@ -96,11 +96,6 @@ func TestProblemsKeepTheirWording(t *testing.T) {
 			code: wire.CodeInvalidRequest, subcode: wire.SubcodeRepeatedKey, field: "a",
 			detail: `"a" is there twice`,
 		}},
-		"rules level": {admin, "DELETE /v1/owners/ann", pinned{
-			code: wire.CodeInvalidRequest, subcode: wire.SubcodeRulesLevel, field: "forget",
-			detail: "forget needs rules level 6, which the cluster reaches about 10 s after every node runs a version that knows it: " +
-				"upgrade or remove the older nodes (see rollcall cluster status)",
-		}},
 		"role": {reader, "GET /v1/ping-keys", pinned{
 			code: wire.CodeForbidden, subcode: wire.SubcodeMissingPermission,
 			detail: "token ID has the role reader, which does not grant ticket-key:admin: use a token of the role admin",
@@ -137,7 +132,6 @@ func TestProblemsKeepTheirWording(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-				g.node.do(&registry.SetRules{Level: registry.ForgetRules - 1})
 				token := g.addToken(c.token)
 
 				method, rest, _ := strings.Cut(c.request, " ")

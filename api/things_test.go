@@ -10,7 +10,6 @@ import (
 
 func TestThingsComeInPagesWithTheCallersRights(t *testing.T) {
 	testGuarded(t, tokensOptional, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.LatestRules})
 		g.node.grantInstance("default", "api", "api-1")
 		g.node.grantInstance("default", "pay", "pay-1")
 		g.node.grantInstance("other", "web", "web-1")
@@ -84,7 +83,6 @@ func TestDescriptionTakesAnyName(t *testing.T) {
 
 func TestOverviewOfThingsHasOnlyServices(t *testing.T) {
 	testGuarded(t, tokensOptional, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.LatestRules})
 		g.node.grantInstance("default", "postgres", "pg-1")
 		g.node.grantInstance("default", "rollcall-agent", "agent:db1")
 		g.node.grantInstance("default", "", "lone")

@@ -64,7 +64,6 @@ func testTickets(t *testing.T, mode api.AccessMode, c api.Config, test func(*tes
 	synctest.Test(t, func(t *testing.T) {
 		g := &guardedServer{node: newNode(), first: wire.NewCredential(wire.Pin{})}
 		g.first.ID = wire.FirstTokenID
-		g.node.do(&registry.SetRules{Level: registry.TicketRules})
 		c.Node = g.node
 		c.Access = api.AccessConfig{Mode: mode, FirstTokens: [][32]byte{g.first.Hash()}, Audit: slog.New(slog.NewJSONHandler(&g.audit, nil))}
 		var server *api.Server

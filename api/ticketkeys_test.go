@@ -68,12 +68,6 @@ func TestOnlyPublicKeysAreRegistered(t *testing.T) {
 	})
 }
 
-func TestTicketKeysNeedTheirRulesLevel(t *testing.T) {
-	testGuarded(t, api.Config{}, func(_ *testing.T, g *guardedServer) {
-		g.do("POST", "/v1/ticket-keys", newSigner().keyBody(), showing(g.first)).invalid("public_key")
-	})
-}
-
 func TestBoundAdminManagesOnlyItsKeys(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
 		shop := showing(s.addToken(registry.Token{Role: wire.RoleAdmin, Namespaces: []string{"shop"}}))

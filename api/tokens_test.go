@@ -23,7 +23,7 @@ type tokenServer struct {
 	auditPath string
 }
 
-func newTokenServer(t *testing.T, rules uint32) *tokenServer {
+func newTokenServer(t *testing.T) *tokenServer {
 	t.Helper()
 	first := wire.Credential{ID: wire.FirstTokenID, Key: [32]byte{1}}
 	s := &tokenServer{node: newNode(), first: header("Authorization", "Bearer "+first.Text()), auditPath: filepath.Join(t.TempDir(), "audit")}
@@ -32,7 +32,6 @@ func newTokenServer(t *testing.T, rules uint32) *tokenServer {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { file.Close() })
-	s.node.do(&registry.SetRules{Level: rules})
 	s.client = serve(t, api.Config{Node: s.node, Access: api.AccessConfig{
 		Mode: api.AccessRequired, FirstTokens: [][32]byte{first.Hash(), {2}}, Pin: wire.Pin{7}, Audit: slog.New(slog.NewTextHandler(file, nil)),
 	}})
@@ -46,7 +45,7 @@ func (s *tokenServer) create(body string) (wire.CreatedToken, option) {
 }
 
 func TestATokenIsCreatedListedAndRevoked(t *testing.T) {
-	s := newTokenServer(t, registry.TokenRules)
+	s := newTokenServer(t)
 	before := time.Now().UnixMilli()
 	created, as := s.create(`{"role":"service","name":"web","namespaces":["prod"],"ids":["web-*","db","db"],"expires_in_ms":3600000}`)
 	after := time.Now().UnixMilli()
@@ -86,7 +85,7 @@ func TestATokenIsCreatedListedAndRevoked(t *testing.T) {
 }
 
 func TestInvalidTokensAreNotCreated(t *testing.T) {
-	s := newTokenServer(t, registry.TokenRules)
+	s := newTokenServer(t)
 	for field, bodies := range map[string][]string{
 		"role":          {``, `"role":"root"`},
 		"name":          {`"role":"reader","name":"a\nb"`, `"role":"reader","name":"` + strings.Repeat("n", 65) + `"`},
@@ -110,7 +109,7 @@ func TestInvalidTokensAreNotCreated(t *testing.T) {
 }
 
 func TestTheFirstTokenIsSwitchedOffForAllSecrets(t *testing.T) {
-	s := newTokenServer(t, registry.TokenRules)
+	s := newTokenServer(t)
 	s.do("DELETE", "/v1/tokens/first", "", s.first).invalid("id")
 	_, admin := s.create(`{"role":"admin"}`)
 	s.do("DELETE", "/v1/tokens/first", "", s.first).is(200)
@@ -125,8 +124,7 @@ func TestTheFirstTokenIsSwitchedOffForAllSecrets(t *testing.T) {
 }
 
 func TestTokensNeedASecret(t *testing.T) {
-	n, c := newServer(t)
-	n.do(&registry.SetRules{Level: registry.TokenRules})
+	_, c := newServer(t)
 	for _, r := range []*reply{c.do("POST", "/v1/tokens", `{"role":"admin"}`), c.do("GET", "/v1/tokens", ""), c.do("DELETE", "/v1/tokens/a", "")} {
 		if p := r.refuses(wire.CodeInvalidRequest); !strings.Contains(p.Detail, "--secret-file") {
 			t.Errorf("the refusal is %q", p.Detail)
@@ -134,21 +132,8 @@ func TestTokensNeedASecret(t *testing.T) {
 	}
 }
 
-func TestNoTokenIsProposedBelowItsRulesLevel(t *testing.T) {
-	s := newTokenServer(t, registry.TokenRules-1)
-	var before, after uint64
-	s.node.View(func(r *registry.Replica, _ time.Duration) { before = r.Index() })
-	s.do("POST", "/v1/tokens", `{"role":"admin"}`, s.first).invalid("tokens")
-	s.do("DELETE", "/v1/tokens/first", "", s.first).invalid("tokens")
-	s.node.View(func(r *registry.Replica, _ time.Duration) { after = r.Index() })
-	if after != before {
-		t.Errorf("%d entries were proposed that older nodes cannot read", after-before)
-	}
-}
-
 func TestQuotasOfLeasesAndMailAnswer429(t *testing.T) {
 	n, c := newServer(t)
-	n.do(&registry.SetRules{Level: registry.TokenRules})
 	n.do(&registry.SetQuotas{Quotas: registry.Quotas{Leases: 1, MailBytes: 200}})
 	c.do("PUT", "/v1/leases/a", "{}").is(201)
 	c.do("PUT", "/v1/leases/b", "{}").refuses(wire.CodeQuotaExceeded)

@@ -109,7 +109,6 @@ func jsonList(n int, item func(i int) string) string {
 // eve has a long history and a full page of mail. The lock has n holders, and gone has ended and
 // has dead letters.
 func newHeavyServer(g *guardedServer, n int) *heavyServer {
-	g.node.do(&registry.SetRules{Level: registry.LatestRules})
 	s := &heavyServer{guardedServer: g, abuser: g.addRole(wire.RoleAdmin), values: map[string]any{}}
 	spec, meta := registry.Spec{Address: "10.0.0.1", Port: 80}, map[string]string{}
 	for i := range 32 {

@@ -11,13 +11,11 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
 )
 
 func TestOpenStreamsKeepClientsListed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &guardedServer{node: newNode()}
-		g.node.do(&registry.SetRules{Level: registry.TokenRules})
 		access := api.AccessConfig{Mode: api.AccessOptional, Pin: wire.Pin{2}, OldPins: []wire.Pin{{1}}}
 		server, client := servePipes(t, api.Config{Node: g.node, Access: access})
 		g.client = client

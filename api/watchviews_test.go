@@ -153,7 +153,6 @@ func onAllTransports(t *testing.T, test func(t *testing.T, n *node, open func(ob
 
 func newOwnersNode() *node {
 	n := newNode()
-	n.do(&registry.SetRules{Level: registry.PresenceRules})
 	return n
 }
 

@@ -26,7 +26,7 @@ func (u *update) leaseCheck(l *registry.Lease, node *catalog.Record) registry.Ch
 	if node != nil {
 		checks = slices.Concat(checks, node.Checks)
 	}
-	if !r.Drained || r.OperatorDrain || u.rules < registry.PresenceRules || slices.ContainsFunc(checks, catalog.Check.IsMaintenance) {
+	if !r.Drained || r.OperatorDrain || slices.ContainsFunc(checks, catalog.Check.IsMaintenance) {
 		r.OutputDue = 0
 		return registry.CheckResult{}
 	}

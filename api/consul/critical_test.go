@@ -100,13 +100,3 @@ func TestDeregistrationAfterACriticalCheckIsAFailure(t *testing.T) {
 		})
 	})
 }
-
-func TestCriticalCheckIsAPlainDrainDuringAnUpgrade(t *testing.T) {
-	n := newTestNode(t)
-	n.Replica = registry.NewReplica("n1")
-	n.apply(&registry.SetRules{Level: registry.PresenceRules - 1, FirstRevision: 100})
-	n.want(registerWeb, 200)
-	n.want(passWeb, 200)
-	n.want(failWeb+"down", 200)
-	n.wantCheck("a", "planned")
-}

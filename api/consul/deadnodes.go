@@ -33,8 +33,6 @@ func (n *nodeUpdate) readAnchoring(fence *update) anchoring {
 	case !named && a.lease != nil:
 		a.ttl = a.lease.TTL
 	case node == nil:
-	case fence.rules < registry.AnchorRules:
-		node.KeepDead = 0
 	case node.KeepDead > 0:
 		a.ttl = uint32(node.KeepDead/time.Millisecond) + fence.readLease(registry.Identity{NS: n.cfg.Namespace, ID: n.machine.ID}).TTL
 	}

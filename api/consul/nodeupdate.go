@@ -105,7 +105,7 @@ func (n *nodeUpdate) plan() (*nodePlan, error) {
 	nodeKey := catalog.NodeKey(n.name)
 	p := &nodePlan{fence: &update{cfg: &n.cfg, parent: n.machine, read: make(map[registry.Identity]*registry.Lease)}}
 	n.cfg.Node.View(func(r *registry.Replica, mono time.Duration) {
-		p.fence.now, p.fence.rules, p.Revision = r.ClusterNow(mono), r.Rules(), r.Revision()
+		p.fence.now, p.Revision = r.ClusterNow(mono), r.Revision()
 	})
 	if err := n.planFence(p.fence); err != nil {
 		return nil, err
@@ -185,7 +185,7 @@ func canBeMachine(l *registry.Lease) bool {
 func (n *nodeUpdate) planKey(p *nodePlan, key string) (*update, error) {
 	fence := p.fence
 	u := &update{
-		cfg: &n.cfg, key: key, now: fence.now, rules: fence.rules, parent: n.machine, anchor: p.anchor.parent(), agentNode: fence.agentNode,
+		cfg: &n.cfg, key: key, now: fence.now, parent: n.machine, anchor: p.anchor.parent(), agentNode: fence.agentNode,
 		read: make(map[registry.Identity]*registry.Lease),
 	}
 	l := u.readLease(u.hidden(key))

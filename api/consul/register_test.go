@@ -172,15 +172,17 @@ func TestNodeNamesIgnoreCase(t *testing.T) {
 	})
 }
 
+// A record that was stored below rules level 3 lacks the tag by which its node is found in any case.
 func TestNodesFromBeforeAnUpgradeAreFoundInAnyCase(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNode(t)
-		n.Replica = registry.NewReplica("n1")
-		n.apply(&registry.SetRules{Level: registry.PresenceRules - 1, FirstRevision: 100})
-		go n.Run(t.Context())
 		n.want(`PUT catalog/register {"Node":"Ext1","Address":"h","Service":{"Service":"db"}}`, 200)
-		<-time.After(2 * upkeepEvery)
-		n.apply(&registry.SetRules{Level: registry.PresenceRules})
+		stored, _ := n.Replica.Lease(n.cfg.recordNS(), catalog.NodeKey("Ext1"))
+		if r := n.apply(&registry.Patch{NS: stored.NS, ID: stored.ID, Epoch: stored.Epoch, Tags: &[]string{}}); r.Code != registry.OK {
+			t.Fatalf("removing the tag: got code %v, want OK", r.Code)
+		}
+
+		go n.Run(t.Context())
 		<-time.After(2 * upkeepEvery)
 		n.want(`PUT catalog/deregister {"Node":"ext1"}`, 200)
 		n.wantNoLeases()
@@ -275,20 +277,4 @@ func TestDeregistrationEndsADrain(t *testing.T) {
 		n.want(register+`{"Name":"a"}`, 200)
 		n.wantLease("a", registry.Alive)
 	})
-}
-
-// Older nodes would remove what they do not know, and the two upkeeps would never rest.
-func TestRecordsStayAsOlderNodesWriteThemDuringAnUpgrade(t *testing.T) {
-	n := newTestNode(t)
-	n.Replica = registry.NewReplica("n1")
-	n.apply(&registry.SetRules{Level: registry.PresenceRules - 1, FirstRevision: 100})
-	n.want(registerWeb, 200)
-	n.want(passWeb, 200)
-	n.setState("a", registry.Draining)
-	before := n.revision()
-	n.want(passWeb, 200)
-	n.want(register+`{"Name":"a:b"}`, 500, "upgrade")
-	if n.wantInstances("web?passing", 0); n.revision() != before {
-		t.Error("a pass has changed the record or the lease of a drained service")
-	}
 }

@@ -78,7 +78,7 @@ func (r *request) relayingNode() string {
 // tieToAgent makes a new record end with the lease of a node's agent.
 func (u *update) tieToAgent(node string) error {
 	machine := u.readLease(registry.Identity{NS: u.cfg.Namespace, ID: catalog.MachineID(node)})
-	if machine == nil || !canBeMachine(machine) || u.rules < registry.PresenceRules {
+	if machine == nil || !canBeMachine(machine) {
 		return badRequest("Invalid Node %q: sessions are on the node %q or on the node of a running agent", node, u.cfg.NodeName)
 	}
 	u.parent = registry.Parent{ID: machine.ID, Epoch: machine.Epoch}

@@ -31,10 +31,9 @@ const (
 // update is one attempt to change a record. Every lease that it reads becomes a condition of
 // its transaction.
 type update struct {
-	cfg   *Config
-	key   string
-	now   uint64 // cluster time
-	rules uint32 // rules level
+	cfg *Config
+	key string
+	now uint64 // cluster time
 	catalog.Edit
 	// overdue says that the record is removed because a check was critical for too long.
 	overdue bool
@@ -85,7 +84,7 @@ func (s *Server) beginUpdate(key string) *update { return s.beginUpdateIn(&s.cfg
 // beginUpdateIn is beginUpdate in the namespace of cfg.
 func (s *Server) beginUpdateIn(cfg *Config, key string) *update {
 	u := &update{cfg: cfg, key: key, read: make(map[registry.Identity]*registry.Lease)}
-	s.node.View(func(r *registry.Replica, mono time.Duration) { u.now, u.rules = r.ClusterNow(mono), r.Rules() })
+	s.node.View(func(r *registry.Replica, mono time.Duration) { u.now = r.ClusterNow(mono) })
 	l := u.readLease(u.hidden(key))
 	u.Stored, u.Record = catalog.DecodeRecord(l), catalog.DecodeRecord(l)
 	r := u.Record
@@ -178,7 +177,7 @@ func (u *update) planServiceLease() {
 	restarted := r != nil && u.Stored != nil && u.Stored.Run != 0 && r.Run != u.Stored.Run
 	main, byOperator := r.MainCheck(), kept || !restarted && u.isDrainedByOperator(l)
 	if r != nil {
-		r.OperatorDrain = byOperator && u.rules >= registry.PresenceRules
+		r.OperatorDrain = byOperator
 	}
 	if r != nil && l == nil && (u.Stored == nil || u.Stored.Failure == "") {
 		r.Failure = "" // only a lease can fail, so this round grants one, and the next round of UpdateNode ends it
@@ -193,7 +192,7 @@ func (u *update) planServiceLease() {
 	if node != nil {
 		host = node.Node.Address
 	}
-	r.Drained = (r.IsCritical() || node.IsCritical()) && byOperator == r.OperatorDrain
+	r.Drained = r.IsCritical() || node.IsCritical()
 	g := u.newGrant(u.public(), r.Service.LeaseSpec(host), main.TTL)
 	if r.OperatorDrain {
 		g.Spec.Meta = catalog.WithDrainMark(g.Spec.Meta, kept)
@@ -248,7 +247,7 @@ func (u *update) planRecord() error {
 			c.CriticalSince = 0
 		}
 	}
-	if r.Node != nil && r.OnNode != strings.ToLower(r.OnNode) && u.rules >= registry.PresenceRules { // older nodes would remove it
+	if r.Node != nil && r.OnNode != strings.ToLower(r.OnNode) {
 		spec.Tags = append(spec.Tags, catalog.NodeTag(r.OnNode))
 	}
 	data, err := json.Marshal(r)
@@ -296,7 +295,7 @@ func (u *update) ensureLease(g *registry.Grant, renew bool) {
 	patch := &registry.Patch{
 		NS: l.NS, ID: l.ID, Epoch: l.Epoch, State: &state, Address: &to.Address, Port: &to.Port, Tags: &to.Tags, Meta: &to.Meta,
 	}
-	if l.Spec.Check != to.Check { // never below registry.PresenceRules
+	if l.Spec.Check != to.Check {
 		patch.Check = &to.Check
 	}
 	u.txn.Then = append(u.txn.Then, patch)
@@ -336,8 +335,6 @@ func (s *Server) commitUpdate(ctx context.Context, updates ...*update) error {
 	switch {
 	case len(txn.Then) == 0:
 		return nil
-	case updates[0].rules < registry.TxnRules: // older nodes could not decode the command
-		return needsUpgrade("register through the Consul API")
 	case registry.CommandSize(&txn) > maxUpdateBytes:
 		return badRequest("Registration too large: it changes more than %d MiB of records: send the checks of fewer services", maxUpdateBytes>>20)
 	}
@@ -352,10 +349,6 @@ func (s *Server) commitUpdate(ctx context.Context, updates ...*update) error {
 		return refuse(http.StatusTooManyRequests, "Namespace %q has reached its quota of leases: deregister something, or raise the quota", s.cfg.Namespace)
 	}
 	return errConflict
-}
-
-func needsUpgrade(purpose string) error {
-	return refuse(http.StatusInternalServerError, "the cluster has nodes of an older version: upgrade them to %s", purpose)
 }
 
 // renewLease renews a lease that was read after the request began. If its next seq is used
@@ -391,9 +384,6 @@ func (s *Server) checkLimits(u *update) error {
 	}
 	if old := u.readLease(u.hidden(u.key)); (old == nil || len(after) > len(old.Spec.Address)) && s.mirror.isFull() {
 		return refuse(http.StatusTooManyRequests, "The limit of %d registrations or %d MiB is reached: deregister some", catalog.MaxRecords, catalog.MaxTotalBytes>>20)
-	}
-	if r.Service != nil && u.rules < registry.PresenceRules && catalog.LeaseService(r.Service.Service) != r.Service.Service {
-		return needsUpgrade("register a name beyond [A-Za-z0-9._-]{1,64}")
 	}
 	for i := 0; r.OnNode == "" && i < len(r.Checks); i++ {
 		id := r.Checks[i].ID

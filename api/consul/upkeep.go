@@ -21,7 +21,7 @@ const (
 
 var taskUpkeep = failing.Task{
 	Name: "consul_upkeep", Problem: "cannot update the checks and registrations of the Consul API", Grace: 30 * time.Second,
-	Cure: "fix the other findings first; then check the quota of the namespace of --consul-namespace, and finish any upgrade",
+	Cure: "fix the other findings first; then check the quota of the namespace of --consul-namespace",
 }
 
 // runUpkeep does what no request does: it makes checks critical whose timer has ended, removes
@@ -32,17 +32,12 @@ func (s *Server) runUpkeep(ctx context.Context) {
 	defer tick.Stop()
 	defer renew.Stop()
 	warnings := loglimit.New(time.Minute, 1)
-	rules := s.readRules()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.mirror.marked:
 		case <-tick.C:
-			if now := s.readRules(); now != rules { // the leases of records get what it allows
-				rules = now
-				s.mirror.markAll()
-			}
 			s.mirror.markOverdue()
 			for _, key := range s.outputs.takeDue() {
 				s.mirror.markRecord(key)
@@ -56,11 +51,6 @@ func (s *Server) runUpkeep(ctx context.Context) {
 			}
 		}
 	}
-}
-
-func (s *Server) readRules() (level uint32) {
-	s.node.View(func(r *registry.Replica, _ time.Duration) { level = r.Rules() })
-	return level
 }
 
 // awaitRecord returns true when there is a record that needs upkeep, and false when ctx ends.

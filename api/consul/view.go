@@ -131,9 +131,7 @@ func (m *mirror) describeInstance(id string, l *registry.Lease) *instance {
 		in.node = host.node
 	}
 	if !m.own.isNode(r.OnNode) {
-		if in.noteHold(l); r.ByAgent { // servers of earlier releases may not report the end of a child's hold
-			in.noteHold(m.leases[catalog.MachineID(r.OnNode)])
-		}
+		in.noteHold(l)
 		if in.lapsed = r.ByAgent && (l == nil || in.node.dead); in.lapsed && !in.node.dead {
 			in.checks = append(in.checks, catalog.Check{ID: "unregistered:" + r.Service.ID, Name: "Waiting for its agent to register it", Status: catalog.Critical})
 		}

@@ -343,15 +343,11 @@ func (s *Server) addAddresses(reply *dns.Msg, name string, instances []*instance
 
 // addSRV adds SRV records, and as glue the address of each target in the zone.
 func (s *Server) addSRV(reply *dns.Msg, name string, from *pool, position uint64, space int) {
-	withPorts := s.source.portsInTargets()
 	targetOf := func(in *instance) string {
-		switch {
-		case !in.addr.IsValid():
+		if !in.addr.IsValid() {
 			return in.host
-		case withPorts:
-			return nameOfEndpoint(in.addr, in.port, s.cfg.Zone)
 		}
-		return nameOfAddress(in.addr, s.cfg.Zone)
+		return nameOfEndpoint(in.addr, in.port, s.cfg.Zone)
 	}
 	instances := from.drawInstances(position, space, func(in *instance) int { return srvRecordSize + len(targetOf(in)) })
 

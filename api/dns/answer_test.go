@@ -67,12 +67,12 @@ func TestRecordsFollowTheKindOfAddress(t *testing.T) {
 	f.apply(&registry.Grant{NS: "default", ID: "b", TTL: 1000, Spec: registry.Spec{
 		Service: "heavy", Address: "db.test:81", Meta: []registry.Pair{{Key: "weight", Value: "7"}},
 	}})
-	const six = "fd000000000000000000000000000001.addr.z."
+	const six = "fd000000000000000000000000000001.0050.addr.z."
 	f.expect("mixed.service.z A", "10.0.0.1")
 	f.expect("mixed.service.z ANY", "10.0.0.1")
 	f.expect("mixed.service.z AAAA", "NODATA")
 	f.expect("mixed.service.z CNAME", "NODATA")
-	f.expect("mixed.service.z SRV", "+10.0.0.1, 1 1 80 0a000001.addr.z., 1 1 80 db.test.")
+	f.expect("mixed.service.z SRV", "+10.0.0.1, 1 1 80 0a000001.0050.addr.z., 1 1 80 db.test.")
 	f.expect("six.service.z AAAA", "fd00::1")
 	f.expect("six.service.z SRV", "+fd00::1, 1 1 80 "+six)
 	f.expect(six+" AAAA", "fd00::1")
@@ -110,7 +110,7 @@ func TestAnswersAreShuffledWithUnreadyInstancesLast(t *testing.T) {
 	conn, orders := f.dial("tcp"), make(map[string]bool)
 	for range 300 {
 		answer := f.exchangeOn(conn, newQuery("web.service.rollcall SRV")).Answer
-		if len(answer) != 4 || recordData(answer[3]) != "2 1 80 0a000000.addr.rollcall." || answer[0].Header().Ttl != 5 {
+		if len(answer) != 4 || recordData(answer[3]) != "2 1 80 0a000000.0050.addr.rollcall." || answer[0].Header().Ttl != 5 {
 			t.Fatalf("got %v, want the draining instance last and a TTL of 5", answer)
 		}
 		orders[fmt.Sprint(answer)] = true
@@ -157,13 +157,13 @@ func TestAnswersAreCutToTheSizeOfTheTransport(t *testing.T) {
 		truncated         bool
 	}{
 		{"udp", "ten.service.rollcall SRV", 0, 10, false}, // only glue is missing
-		{"udp", "mid.service.rollcall SRV", 0, 11, true},
+		{"udp", "mid.service.rollcall SRV", 0, 10, true},
 		{"udp", "mid.service.rollcall A", 0, 29, true},
 		{"udp", "mid.service.rollcall A", 1, 28, true},
 		{"udp", "mid.service.rollcall A", 800, 46, true},
 		{"udp", "mid.service.rollcall A", 4096, 73, true},
 		{"tcp", "mid.service.rollcall A", 512, 2500, false},
-		{"tcp", "mid.service.rollcall SRV", 0, 1559, false},
+		{"tcp", "mid.service.rollcall SRV", 0, 1393, false},
 	} {
 		query := newQuery(c.question)
 		if c.edns != 0 {
@@ -273,7 +273,7 @@ func TestAddressesThatOnlyTheHolderCanUseAreLeftOut(t *testing.T) {
 	for _, address := range []string{"10.0.0.1", "0.0.0.0", "[::]:80", "::ffff:0.0.0.0", "fe80::1%eth0"} {
 		f.register("default", "web", address)
 	}
-	f.expect("web.service.rollcall SRV", "+10.0.0.1, 1 1 80 0a000001.addr.rollcall.")
+	f.expect("web.service.rollcall SRV", "+10.0.0.1, 1 1 80 0a000001.0050.addr.rollcall.")
 	f.expect("web.service.rollcall AAAA", "NODATA")
 }
 

@@ -17,8 +17,6 @@ const (
 	pageSize = 1000
 	// maxSpellings is how many services or nodes with capitals can share one name.
 	maxSpellings = 8
-	// portTargetRules is the rules level at which every node resolves the names of nameOfEndpoint.
-	portTargetRules = 6
 )
 
 // catalog is the source of a node.
@@ -78,13 +76,6 @@ func newCatalog(cfg Config, self netip.Addr) *catalog {
 }
 
 func (c *catalog) status() api.Status { return c.node.Status() }
-
-// portsInTargets is false during an upgrade, because a client may ask one node for the SRV record
-// and an older one for its target.
-func (c *catalog) portsInTargets() (ok bool) {
-	c.node.View(func(r *registry.Replica, _ time.Duration) { ok = r.Rules() >= portTargetRules })
-	return ok
-}
 
 // servesNamespace takes the namespace of a parsedName.
 func (c *catalog) servesNamespace(folded string) bool {

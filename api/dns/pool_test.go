@@ -8,8 +8,6 @@ import (
 	"testing"
 
 	"github.com/miekg/dns"
-
-	"github.com/rollcall/rollcall/registry"
 )
 
 // queryFrom returns the response that a client at addr gets over UDP.
@@ -68,7 +66,6 @@ func TestAllNodesTruncateAlikeAtEverySize(t *testing.T) {
 	}
 	nodes := []*fixture{startServer(t, Config{}), startServer(t, Config{})}
 	for _, f := range nodes {
-		f.apply(&registry.SetRules{Level: portTargetRules})
 		f.register("default", "alias", "web.service.rollcall")
 		for _, address := range addresses {
 			f.register("default", "web", address)
@@ -109,7 +106,7 @@ func TestAnInstanceThatComesOrGoesDisplacesOneRecordAtMost(t *testing.T) {
 }
 
 func TestClientsSpreadOverAllInstances(t *testing.T) {
-	const instances, clients = 180, 300
+	const instances, clients = 180, 600
 	f := startServer(t, Config{UDPSize: DefaultUDPSize})
 	f.registerMany("web", instances)
 	const question = "web.service.rollcall SRV"
@@ -176,7 +173,6 @@ func TestOnlyLoopbackHasALargerDefaultSize(t *testing.T) {
 		{8192, "192.0.2.1", 8192, 173},
 	} {
 		f := startServer(t, Config{UDPSize: c.setting})
-		f.apply(&registry.SetRules{Level: portTargetRules})
 		f.registerMany("web", 180)
 
 		if reply := f.queryFrom(c.from, "web.service.rollcall SRV", c.edns); len(reply.Answer) != c.records || !reply.Truncated {
@@ -192,7 +188,6 @@ func TestOverTCPOnlyGlueGivesWayToTheSizeOfHAProxy(t *testing.T) {
 		allGlue   bool
 	}{{129, 8192, true}, {130, 8192, false}, {173, 8192, false}, {174, 8192, true}, {80, 4096, true}, {180, 65535, true}} {
 		f := startServer(t, Config{})
-		f.apply(&registry.SetRules{Level: portTargetRules})
 		f.registerMany("web", c.instances)
 
 		reply := f.exchange("tcp", newQuery("_web._tcp.service.rollcall SRV").SetEdns0(c.edns, false))

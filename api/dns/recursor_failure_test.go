@@ -119,7 +119,7 @@ func TestAFailedLookupHidesNoOtherRecord(t *testing.T) {
 
 	f.register("default", "db", "10.0.0.1")
 	f.expect("db.service.rollcall A", "10.0.0.1")
-	f.expect("db.service.rollcall SRV", "+10.0.0.1, 1 1 80 0a000001.addr.rollcall., 1 1 80 db.test.")
+	f.expect("db.service.rollcall SRV", "+10.0.0.1, 1 1 80 0a000001.0050.addr.rollcall., 1 1 80 db.test.")
 }
 
 func TestALostQueryIsRepeated(t *testing.T) {

@@ -67,7 +67,7 @@ func TestRecursorsResolveOnlyTheTargetsOfOwnRecords(t *testing.T) {
 	f.expect("alias.service.rollcall A", "192.0.2.1, 192.0.2.2, db.service.rollcall., db.test.")
 	f.expect("big.service.rollcall A", "192.0.2.1, 192.0.2.2, big.test.")
 	f.expect("gone.service.rollcall A", "gone.test.")
-	f.expect("web.service.rollcall SRV", "+10.0.0.1, 1 1 80 0a000001.addr.rollcall.")
+	f.expect("web.service.rollcall SRV", "+10.0.0.1, 1 1 80 0a000001.0050.addr.rollcall.")
 	f.expect("db.test A", "REFUSED")
 	f.expect("other.test A", "REFUSED")
 	for name := range asked.Range {

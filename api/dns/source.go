@@ -15,8 +15,6 @@ type source interface {
 	findEndpoints(name parsedName) (found *endpoints, isParent bool)
 	findNode(folded string) (found *record, isParent bool)
 	weightOf(in *instance) uint16
-	// portsInTargets reports whether SRV records may point to the names of nameOfEndpoint.
-	portsInTargets() bool
 }
 
 func newSource(cfg Config, self netip.Addr) source {

@@ -15,7 +15,6 @@ func (f *fixture) registerAt(address string, port uint16) {
 func TestInstancesOnOneAddressKeepTargetsOfTheirOwn(t *testing.T) {
 	for address, label := range map[string]string{"10.0.0.1": "0a000001", "fd00::1": "fd000000000000000000000000000001"} {
 		f := startServer(t, Config{Zone: "z"})
-		f.apply(&registry.SetRules{Level: portTargetRules})
 		glue, first, second := "+"+address+", ", "1 1 80 "+label+".0050.addr.z.", "1 1 8081 "+label+".1f91.addr.z."
 
 		f.registerAt(address, 80)
@@ -25,16 +24,6 @@ func TestInstancesOnOneAddressKeepTargetsOfTheirOwn(t *testing.T) {
 		f.drain("web-80")
 		f.expect("web.service.z SRV", glue+second)
 	}
-}
-
-func TestTargetsHaveNoPortWhileOlderNodesMayRun(t *testing.T) {
-	f := startServer(t, Config{Zone: "z"})
-	f.apply(&registry.SetRules{Level: portTargetRules - 1})
-	f.registerAt("10.0.0.1", 80)
-	f.registerAt("10.0.0.1", 81)
-
-	f.expect("web.service.z SRV", "+10.0.0.1, 1 1 80 0a000001.addr.z., 1 1 81 0a000001.addr.z.")
-	f.expect("0a000001.0050.addr.z A", "10.0.0.1") // another node may have reached the level already
 }
 
 func TestTargetsResolveWithAndWithoutAPort(t *testing.T) {
@@ -55,7 +44,6 @@ func TestTheDocumentedNumberOfTargetsFits(t *testing.T) {
 		records, withGlue int
 	}{{0, 10, 7}, {1232, 25, 18}, {8192, 173, 129}} {
 		f := startServer(t, Config{})
-		f.apply(&registry.SetRules{Level: portTargetRules})
 		query := newQuery("web.service.rollcall SRV")
 		options := 0
 		if c.edns != 0 {

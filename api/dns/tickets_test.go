@@ -9,7 +9,6 @@ import (
 
 func TestRoomsChangeNoAnswer(t *testing.T) {
 	f := startServer(t, Config{Unready: UnreadyLast})
-	f.apply(&registry.SetRules{Level: registry.TicketRules})
 	// The rooms in capitals are more than maxSpellings, and sort before the service Shop.
 	for _, room := range []string{"SHOP", "SHOp", "SHoP", "SHop", "ShOP", "ShOp", "ShoP", "Shop", "Pay", "v2.shop", "a.b"} {
 		spec := registry.Spec{Service: room, Address: "192.0.2.66", Port: 80, Tags: []string{"v3", "x.y"}, Owner: "eve"}

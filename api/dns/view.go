@@ -27,8 +27,6 @@ func (v *viewSource) servesNamespace(folded string) bool {
 
 func (v *viewSource) weightOf(in *instance) uint16 { return in.weight }
 
-func (v *viewSource) portsInTargets() bool { return true }
-
 func (v *viewSource) findEndpoints(name parsedName) (found *endpoints, isParent bool) {
 	return selectEndpoints(name, v.findService, v.serviceNames)
 }

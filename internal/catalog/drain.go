@@ -9,8 +9,7 @@ import (
 )
 
 // drainMark is in the meta of a service's lease while an operator drains it. The state of the lease
-// cannot tell that, because a critical check drains it, too. It needs registry.PresenceRules, since
-// older nodes would remove it.
+// cannot tell that, because a critical check drains it, too.
 var drainMark = registry.Pair{Key: "drained-by", Value: "operator"}
 
 // keptMark replaces drainMark while the drain is kept. A new lease inherits drainMark from the end record,
@@ -60,7 +59,7 @@ func failedWhileDrained(l *registry.Lease) string {
 // check, and marks a registered service. The end of a drain leaves the lease draining while a check is critical.
 func CompleteDrain(replica *registry.Replica, p *registry.Patch) {
 	l, alive := replica.Lease(p.NS, p.ID)
-	if p.State != nil && !IsMarked(&l) && replica.Rules() >= registry.DrainRules {
+	if p.State != nil && !IsMarked(&l) {
 		if *p.State == registry.Draining {
 			p.Check = &registry.CheckResult{}
 		} else if l.Spec.Check.Critical {
@@ -69,7 +68,7 @@ func CompleteDrain(replica *registry.Replica, p *registry.Patch) {
 			p.State, p.Check = new(registry.Draining), &registry.CheckResult{Critical: true, Output: wire.FitReason(output)}
 		}
 	}
-	if p.State == nil || p.Meta != nil || !alive || !IsMarked(&l) || replica.Rules() < registry.PresenceRules {
+	if p.State == nil || p.Meta != nil || !alive || !IsMarked(&l) {
 		return
 	}
 	read := func(key string) *Record {

@@ -54,8 +54,8 @@ type Record struct {
 	Node    *Node    `json:",omitempty"`
 	Session *Session `json:",omitempty"`
 	Checks  []Check  `json:",omitempty"`
-	// Drained says that a check makes the lease drain. Below registry.PresenceRules it is false
-	// while an operator drains it.
+	// Drained says that a check makes the lease drain. In a record that was stored below rules level 3,
+	// it is false while an operator drains the lease.
 	Drained bool `json:",omitempty"`
 	// OperatorDrain keeps an operator's drain while the service has no lease.
 	OperatorDrain bool `json:",omitempty"`

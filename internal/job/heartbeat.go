@@ -47,7 +47,7 @@ func (j *Job) hasMissedSignOfLife(r *run) bool {
 	if r.heardAt != 0 {
 		silentMS = j.clusterMS - r.heardAt
 	}
-	return j.takesSignsOfLife && silentMS > wire.RunHeartbeatEvery.Milliseconds()*3/2
+	return silentMS > wire.RunHeartbeatEvery.Milliseconds()*3/2
 }
 
 // hear notes that a run lives now.

@@ -58,8 +58,6 @@ type Job struct {
 	clusterMS int64
 	revision  uint64
 
-	takesSignsOfLife bool // by the cluster's rules level
-
 	exists bool
 	// recorded is false for a job that has sent only plain pings. Its record is inferred from its lease, and is not stored.
 	recorded  bool
@@ -76,7 +74,6 @@ func Load(view ledger.View, ns, id string) *Job {
 	var succeededAt int64
 	view(func(r *registry.Replica, mono time.Duration) {
 		j.basis, j.revision = readBasis(r, j.who), r.Revision()
-		j.takesSignsOfLife = r.Rules() >= registry.RunAliveRules
 		j.now, j.clusterMS = wire.Time(r.WallNow(mono)), int64(r.ClusterNow(mono))
 		if lease, _ = r.Lease(ns, id); lease.Spec.Pinged {
 			j.leaseEnds = j.clusterMS + r.Remaining(lease.Slot, mono)

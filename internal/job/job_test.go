@@ -14,13 +14,10 @@ import (
 
 type replica struct{ *replicatest.Store }
 
-func newReplica() *replica { return newReplicaAt(registry.LatestRules) }
-
-func newReplicaAt(rules uint32) *replica {
+func newReplica() *replica {
 	r := &replica{replicatest.New()}
 	r.Wall = someDay.UnixMilli()
 	r.apply(0, &registry.Serve{Term: 1, ClusterID: "c"})
-	r.apply(0, &registry.SetRules{Level: rules})
 	return r
 }
 

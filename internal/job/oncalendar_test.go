@@ -93,17 +93,6 @@ func TestRefusalOfACalendarEventNamesThePart(t *testing.T) {
 	}
 }
 
-func TestOnlyFormsThatOlderNodesCannotReadAreNew(t *testing.T) {
-	for text, want := range map[string]bool{
-		"daily": true, "Mon *-*-* 3:00 UTC": true, "0 0 * * 5L": true, "0 0 * * 1,fril": true,
-		"": false, "@daily": false, "0 0 L jul 5": false, "0 0 * * fri#L": false,
-	} {
-		if IsNewForm(text) != want {
-			t.Errorf("%q: want %v", text, want)
-		}
-	}
-}
-
 func FuzzAcceptedCalendarEventHasANextRun(f *testing.F) {
 	for _, text := range calendarForms {
 		f.Add(text, uint16(2065))

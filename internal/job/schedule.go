@@ -36,12 +36,6 @@ var crontab = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month
 // lastWeekday matches 5L and friL, which the library knows as 5#L and fri#L.
 var lastWeekday = regexp.MustCompile(`(?i)(^|,)(\d+|[a-z]{3})L\b`)
 
-// IsNewForm reports whether nodes below rules level 5 cannot read a schedule: a calendar event of systemd, or 5L.
-func IsNewForm(schedule string) bool {
-	fields := strings.Fields(schedule)
-	return isOnCalendar(fields) || len(fields) == 5 && lastWeekday.MatchString(fields[4])
-}
-
 // schedule is a cron expression or a calendar event in a time zone.
 type schedule struct {
 	clock *cron.SpecSchedule // takes and returns the readings of a local clock, as if they were UTC

@@ -1,12 +1,10 @@
 package job
 
 import (
-	"cmp"
 	"strings"
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
 )
 
 func TestRecordsOfEarlierReleasesKeepTheirState(t *testing.T) {
@@ -38,7 +36,6 @@ func TestRefusedClaimSaysWhetherItIsARetry(t *testing.T) {
 		afterMS int64
 		ends    bool
 		lives   bool // the run has just sent a sign of life
-		rules   uint32
 		retry   bool
 	}{
 		"the loser of a race":                 {host: "b", afterMS: 500},
@@ -46,12 +43,11 @@ func TestRefusedClaimSaysWhetherItIsARetry(t *testing.T) {
 		"a slow machine after a success":      {host: "b", afterMS: 20_000, ends: true},
 		"a slow machine during the run":       {host: "b", afterMS: 20_000, lives: true},
 		"also before the first sign arrives":  {host: "b", afterMS: 11_000},
-		"also if signs of life are refused":   {host: "b", afterMS: 60_000, rules: registry.JobOptionRules},
 		"the same machine during the run":     {host: "a", afterMS: 20_000, lives: true, retry: true},
 		"the same machine after a success":    {host: "a", afterMS: 20_000, ends: true, retry: true},
 		"the same machine, which gets the id": {host: "a", afterMS: 500},
 	} {
-		r := newReplicaAt(cmp.Or(c.rules, registry.LatestRules))
+		r := newReplica()
 		claim := Report{RunReport: wire.RunReport{ID: "first", Host: "a", Start: true, Once: true}, Timing: TimingChange{Schedule: new("@yearly")}}
 		r.apply(0, r.plan(t, "job", claim))
 		if c.ends {

@@ -45,7 +45,6 @@ func TestBindingsRestrictPermissions(t *testing.T) {
 func TestRevocationEndsTheUsesOfAToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node, credential := backendtest.New(0), wire.NewCredential(wire.Pin{})
-		node.Apply(&registry.SetRules{Level: registry.TokenRules})
 		node.Apply(&registry.CreateToken{Token: registry.Token{ID: credential.ID, Hash: credential.Hash(), Role: wire.RoleOperator}})
 		m, err := metrics.New(prometheus.NewRegistry())
 		if err != nil {

@@ -28,7 +28,7 @@ func newTicketGuard(t testing.TB, follows int) (*Guard, string) {
 	public, private, _ := ed25519.GenerateKey(nil)
 	der, _ := x509.MarshalPKIXPublicKey(public)
 	node := backendtest.New(0)
-	node.Apply(&registry.SetRules{Level: registry.TicketRules}, &registry.AddTicketKey{Key: registry.TicketKey{ID: "k", NS: "chat", Algorithm: "EdDSA", Public: string(der)}})
+	node.Apply(&registry.AddTicketKey{Key: registry.TicketKey{ID: "k", NS: "chat", Algorithm: "EdDSA", Public: string(der)}})
 	m, err := metrics.New(prometheus.NewRegistry())
 	if err != nil {
 		t.Fatal(err)

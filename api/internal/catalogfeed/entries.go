@@ -41,22 +41,18 @@ func (t *tally) add(e *wire.CatalogEntry, n int) {
 func (t tally) fillsPage() bool { return t.entries >= maxPageEntries || t.bytes >= maxPageBytes }
 
 // isShown tells whether the catalog has an entry for a lease. l may be nil.
-func isShown(l *registry.Lease) bool { return mayBeKnown(l) && !l.ByTicket() && !inFreeTextRoom(l) }
-
-func inFreeTextRoom(l *registry.Lease) bool {
-	return l.Spec.Owner != "" && catalog.LeaseService(l.Spec.Service) != l.Spec.Service
-}
-
-// mayBeKnown reports whether an agent may have an entry for a lease, which may be nil. Nodes of
-// earlier releases list the leases of tickets, too, and only a removal takes them from an agent.
-func mayBeKnown(l *registry.Lease) bool {
+func isShown(l *registry.Lease) bool {
 	switch {
-	case l == nil:
+	case l == nil || l.ByTicket() || inFreeTextRoom(l):
 		return false
 	case catalog.IsRecordNS(l.NS):
 		return !strings.HasPrefix(l.ID, catalog.TimerPrefix)
 	}
 	return l.Spec.Service != "" && l.Spec.Address != "" || catalog.IsMarked(l) || l.Spec.Service == catalog.AgentService
+}
+
+func inFreeTextRoom(l *registry.Lease) bool {
+	return l.Spec.Owner != "" && catalog.LeaseService(l.Spec.Service) != l.Spec.Service
 }
 
 // entryOf returns the entry of a lease that is shown.
@@ -93,7 +89,8 @@ type change struct {
 // changeOf returns false for an event that leaves the catalog as it is.
 func changeOf(e *registry.Event) (c change, changes bool) {
 	ns, isRecord := strings.CutPrefix(e.NS, catalog.RecordNS(""))
-	switch was := mayBeKnown(e.Before); {
+	was := isShown(e.Before)
+	switch {
 	case isShown(e.Lease):
 		c.CatalogEntry = entryOf(e.Lease)
 		// The state counts by itself, because a child has no held reason once the hold of its parent is over.
@@ -108,7 +105,7 @@ func changeOf(e *registry.Event) (c change, changes bool) {
 		c.ID = e.ID
 	}
 	silent := e.Type == registry.EventExpired || e.Type == registry.EventHeld
-	if silent && isShown(e.Before) && !strings.HasPrefix(c.Key, catalog.SessionPrefix) {
+	if silent && was && !strings.HasPrefix(c.Key, catalog.SessionPrefix) {
 		c.MissedTTLMS = int64(e.Before.TTL)
 	}
 	c.ns, c.Revision = ns, e.Revision

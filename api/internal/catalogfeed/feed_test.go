@@ -258,19 +258,14 @@ func TestAnAgentSkipsTheChangesOfOtherNamespacesInOnePage(t *testing.T) {
 	}
 }
 
-func TestAnAgentLosesTheLeaseOfATicketThatAnEarlierReleaseListed(t *testing.T) {
+func TestCatalogOmitsLeasesOfTickets(t *testing.T) {
 	n, visitor := newFakeNode(0), offer("shop", 0, "192.0.2.66")
 	visitor.ID, visitor.Spec.Owner = wire.TicketPrefix("eve")+"tab", "eve"
 	feed := New(n)
 	current := list(feed, func() {})
-	granted := n.apply(visitor)
+	n.apply(visitor)
 	if err := current.catchUp(feed); err != nil || len(current.entries)+len(list(feed, func() {}).entries) > 0 {
 		t.Fatalf("the catalog has the lease: %v, error %v", current.entries, err)
-	}
-	earlier := &follower{map[string]uint64{visitor.ID: granted}, granted}
-	n.apply(&registry.Evict{NS: "shop", ID: visitor.ID})
-	if err := earlier.catchUp(feed); err != nil || len(earlier.entries) > 0 {
-		t.Errorf("the agent keeps %v, error %v", earlier.entries, err)
 	}
 }
 

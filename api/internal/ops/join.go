@@ -21,9 +21,6 @@ func (s *Service) Join(ctx context.Context, l *Registration, f *params.Members, 
 	if device.Spec.IsChild() {
 		f.Fail(params.Parent, "a device has none: join further rooms with register")
 	}
-	if err := s.RequireRules(ctx, registry.PeopleRules, "op"); err != nil { // an older node names that field, too
-		return wire.Joined{}, err
-	}
 	if _, err := s.admitRegistration(ctx, l, f, device, params.LockRequest{}); err != nil {
 		return wire.Joined{}, err
 	}

@@ -82,7 +82,7 @@ func (s *Service) admitRegistration(ctx context.Context, l *Registration, f *par
 	}
 	proposed = cmd
 	if lock.Name != "" {
-		if proposed, err = s.contend(ctx, cmd, lock); err != nil {
+		if proposed, err = contend(cmd, lock); err != nil {
 			return nil, err
 		}
 	}
@@ -125,11 +125,6 @@ func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id str
 	if err := s.Access.AuthorizeEpoch(ctx, who, access.PermissionRenew, ns, id, patch.Epoch); err != nil {
 		return Updated{}, err
 	}
-	if patch.Merge != nil {
-		if err := s.RequireRules(ctx, registry.PresenceRules, "merge_meta"); err != nil {
-			return Updated{}, err
-		}
-	}
 	if patch.Person != nil {
 		if err := s.admitPersonPatch(ctx, who, patch); err != nil {
 			return Updated{}, err
@@ -154,16 +149,10 @@ func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id str
 	return shown, nil
 }
 
-// LeaveLease ends the lease with an epoch. A cluster that cannot record a failure yet gets a
-// plain leave, so that the lease still ends at once.
-func (s *Service) LeaveLease(ctx context.Context, who access.Caller, leave registry.Leave) (_ *wire.Certificate, err error) {
+// LeaveLease ends the lease with an epoch.
+func (s *Service) LeaveLease(ctx context.Context, who access.Caller, leave registry.Leave) (*wire.Certificate, error) {
 	if err := s.Access.AuthorizeEpoch(ctx, who, access.PermissionLeave, leave.NS, leave.ID, leave.Epoch); err != nil {
 		return nil, err
-	}
-	if leave.Failed {
-		if leave.Failed, err = s.ReachedRules(ctx, registry.FailureRules); err != nil {
-			return nil, err
-		}
 	}
 	ended, err := s.endLease(ctx, &leave, leave.NS, leave.ID, leave.Epoch)
 	s.Access.AuditLease(who, "leave", leave.NS, leave.ID, leave.Epoch, err)
@@ -176,7 +165,7 @@ func (s *Service) EvictLease(ctx context.Context, who access.Caller, ns, id stri
 		return nil, err
 	}
 	cmd := &registry.Evict{NS: ns, ID: id}
-	if who.Token != nil && s.followsRules(registry.TokenRules) { // older nodes could not decode the command
+	if who.Token != nil {
 		cmd.By = who.Token.ID
 	}
 	return s.endLease(ctx, cmd, ns, id, 0)

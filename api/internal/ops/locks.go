@@ -1,7 +1,6 @@
 package ops
 
 import (
-	"context"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/params"
@@ -12,7 +11,7 @@ import (
 
 // contend returns the command that makes a grant contend for a lock. The id names its lock, so
 // a token that is bound to ids is also bound to their locks.
-func (s *Service) contend(ctx context.Context, grant *registry.Grant, lock params.LockRequest) (registry.Command, error) {
+func contend(grant *registry.Grant, lock params.LockRequest) (registry.Command, error) {
 	if registry.LockName(grant.ID) != lock.Name {
 		return nil, problem.Invalid("lock", "lock: the id of a contender is the name of the lock, a colon, and a suffix without a colon, such as %s",
 			problem.Quote(lock.Name+":host-1"))
@@ -25,9 +24,6 @@ func (s *Service) contend(ctx context.Context, grant *registry.Grant, lock param
 	}
 	if grant.Spec.OnClose.Leaves {
 		return nil, problem.Invalid("leave_on_close_ms", "leave_on_close_ms: a holder may still be working after its session has closed: release the lock instead")
-	}
-	if err := s.RequireRules(ctx, registry.LockRules, "lock"); err != nil {
-		return nil, err
 	}
 	grant.IfAbsent = true
 	return &registry.Contend{Grant: *grant, Limit: lock.Limit, Try: lock.Try}, nil

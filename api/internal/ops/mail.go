@@ -28,13 +28,10 @@ func (s *Service) SendMessage(ctx context.Context, who access.Caller, ns, to str
 	if err := s.Access.AuthorizeSender(who, ns, c.Body.From); err != nil {
 		return wire.Sent{}, err
 	}
-	if err := s.admitID(ctx, to); err != nil {
+	if err := s.admitOrder(who, &c); err != nil {
 		return wire.Sent{}, err
 	}
-	if err := s.admitOrder(ctx, who, &c); err != nil {
-		return wire.Sent{}, err
-	}
-	c.NS, c.ID, c.Sender = ns, to, s.senderOf(who, c.Body.From)
+	c.NS, c.ID, c.Sender = ns, to, who.Sender(c.Body.From)
 	result, err := s.Commit(ctx, &c)
 	if err == nil {
 		err = cmp.Or(s.overMailQuota(ns, &result), problem.OfResult(&result, ns, to, 0))
@@ -60,21 +57,11 @@ func (s *Service) DeliverMessage(ctx context.Context, who access.Caller, ns, own
 		return wire.Delivered{}, err
 	}
 	m.Body.From = from
-	field := "owner"
-	if owner == "" {
-		field = "service"
-	}
-	if err := s.RequireRules(ctx, registry.PresenceRules, field); err != nil {
-		return wire.Delivered{}, err
-	}
-	if err := s.admitNames(ctx, owner, service); err != nil {
-		return wire.Delivered{}, err
-	}
-	if err := s.admitOrder(ctx, who, &m); err != nil {
+	if err := s.admitOrder(who, &m); err != nil {
 		return wire.Delivered{}, err
 	}
 	c := &registry.Deliver{
-		NS: ns, Owner: owner, Service: service, Message: m.Message, TTL: m.TTL, Body: m.Body, Sender: s.senderOf(who, from),
+		NS: ns, Owner: owner, Service: service, Message: m.Message, TTL: m.TTL, Body: m.Body, Sender: who.Sender(from),
 		Strict: m.Strict, After: m.After,
 	}
 	result, err := s.Commit(ctx, c)
@@ -88,27 +75,12 @@ func (s *Service) DeliverMessage(ctx context.Context, who access.Caller, ns, own
 	return who.VisibleDelivery(owner, online, render.Delivered(c.Message, &result)), nil
 }
 
-// admitOrder refuses strict and after below their rules level. It refuses strict from a ticket, whose holder could
-// block other people's mailboxes with it.
-func (s *Service) admitOrder(ctx context.Context, who access.Caller, m *registry.Send) error {
+// admitOrder refuses strict from a ticket, whose holder could block other people's mailboxes with it.
+func (s *Service) admitOrder(who access.Caller, m *registry.Send) error {
 	if !m.Strict {
-		if m.After == (registry.MessageID{}) {
-			return nil
-		}
-		return s.RequireRules(ctx, registry.StrictRules, "after")
+		return nil
 	}
-	if err := s.Access.RefuseTicket(who, access.PermissionSend, "strict messages"); err != nil {
-		return err
-	}
-	return s.RequireRules(ctx, registry.StrictRules, "strict")
-}
-
-// senderOf returns the sender to charge, or "" while an older node could not decode it.
-func (s *Service) senderOf(who access.Caller, from string) string {
-	if sender := who.Sender(from); sender != "" && s.followsRules(registry.SenderRules) {
-		return sender
-	}
-	return ""
+	return s.Access.RefuseTicket(who, access.PermissionSend, "strict messages")
 }
 
 // refusedDelivery returns the problem for a Deliver that this node has applied, or nil.

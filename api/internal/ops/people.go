@@ -2,44 +2,20 @@ package ops
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
-	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
-
-// admitNames keeps an owner or a room, which may be "", out of the registry while an older node would
-// refuse requests about it.
-func (s *Service) admitNames(ctx context.Context, owner, room string) error {
-	field, name := params.Owner, owner
-	if owner == "" || params.IsID(owner) == "" {
-		if field, name = params.Service, room; room == "" || params.IsName(room) == "" {
-			return nil
-		}
-	}
-	err := s.RequireRules(ctx, registry.PeopleRules, field)
-	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Field == field {
-		p.Detail = problem.Quote(name) + " as " + p.Detail
-	}
-	return err
-}
 
 // admitPerson checks the parts of a registration that only a lease with an owner may have.
 func (s *Service) admitPerson(ctx context.Context, who access.Caller, c *registry.Grant) error {
 	spec := &c.Spec
-	if spec.Person.Profile != "" && !s.followsRules(registry.PeopleRules) {
-		spec.Person.Profile = "" // a later renewal adds it
-	}
 	if err := s.admitProfile(who, c); err != nil {
 		return err
-	}
-	if c.Written != nil && !s.followsRules(registry.MetaOrderRules) {
-		c.Written = nil
 	}
 	setsStatus := c.Choice != nil || spec.Person.Idle
 	if isRoom := spec.Service != "" && params.IsName(spec.Service) != ""; spec.Owner == "" && (isRoom || setsStatus) {
@@ -52,12 +28,9 @@ func (s *Service) admitPerson(ctx context.Context, who access.Caller, c *registr
 			return needsOwner()
 		}
 	}
-	if err := s.admitNames(ctx, spec.Owner, spec.Service); err != nil {
-		return err
-	}
 	// A new device changes the status of an owner who is away, so it is charged like a choice.
 	if setsStatus || who.HasTicket() && !spec.IsChild() && s.presenceOf(c.NS, spec.Owner).Status == registry.StatusAway {
-		return s.admitStatus(ctx, who)
+		return s.admitStatus(who)
 	}
 	return nil
 }
@@ -71,9 +44,7 @@ func (s *Service) admitProfile(who access.Caller, c *registry.Grant) error {
 
 	var leases int
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
-		if r.Rules() < registry.ProfileRules {
-			person.Stamp = registry.ProfileStamp{}
-		} else if r.HasOlderProfile(c.NS, c.Spec.Owner, person) {
+		if r.HasOlderProfile(c.NS, c.Spec.Owner, person) {
 			leases = r.OwnerLeases(c.NS, c.Spec.Owner)
 		}
 	})
@@ -85,13 +56,7 @@ func (s *Service) admitProfile(who access.Caller, c *registry.Grant) error {
 
 // admitPersonPatch checks a patch that sets choice, idle or written.
 func (s *Service) admitPersonPatch(ctx context.Context, who access.Caller, p *registry.Patch) error {
-	if !s.followsRules(registry.MetaOrderRules) {
-		p.Person.Written = nil
-	}
 	if p.Person.Choice == nil && p.Person.Idle == nil {
-		if p.Person.Written == nil {
-			p.Person = nil
-		}
 		return nil
 	}
 	switch lacks, err := s.lacksOwner(ctx, p.NS, p.ID, p.Epoch); {
@@ -100,7 +65,7 @@ func (s *Service) admitPersonPatch(ctx context.Context, who access.Caller, p *re
 	case lacks:
 		return needsOwner()
 	}
-	return s.admitStatus(ctx, who)
+	return s.admitStatus(who)
 }
 
 func needsOwner() error {
@@ -108,15 +73,15 @@ func needsOwner() error {
 }
 
 // admitStatus charges a ticket for the events of a new status, one for each lease of its owner.
-func (s *Service) admitStatus(ctx context.Context, who access.Caller) error {
-	if t := who.DescribeTicket(); t != nil {
-		var leases int
-		s.Node.View(func(r *registry.Replica, _ time.Duration) { leases = r.OwnerLeases(t.NS, t.Owner) })
-		if err := s.Access.ChargeEvents(who, leases); err != nil {
-			return err
-		}
+func (s *Service) admitStatus(who access.Caller) error {
+	t := who.DescribeTicket()
+	if t == nil {
+		return nil
 	}
-	return s.RequireRules(ctx, registry.PeopleRules, "status")
+
+	var leases int
+	s.Node.View(func(r *registry.Replica, _ time.Duration) { leases = r.OwnerLeases(t.NS, t.Owner) })
+	return s.Access.ChargeEvents(who, leases)
 }
 
 // lacksOwner reports whether an epoch has no owner. That is true of 0, and of one that was not granted

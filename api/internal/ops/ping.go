@@ -43,10 +43,6 @@ func (s *Service) PingLease(ctx context.Context, who access.Caller, r job.Report
 
 // ReportRun commits what a job says about a run.
 func (s *Service) ReportRun(ctx context.Context, who access.Caller, r job.Report) (*job.Job, registry.Result, error) {
-	level, feature := params.RulesOfReport(&r)
-	if err := s.RequireRules(ctx, level, feature); err != nil {
-		return nil, registry.Result{}, err
-	}
 	return s.ChangeJob(ctx, who, r.Ping.NS, r.Ping.ID, func(j *job.Job) error {
 		r := r
 		if err := s.Access.AuthorizePing(who, &r.Ping, j); err != nil {
@@ -74,11 +70,7 @@ func (s *Service) ChangeJob(ctx context.Context, who access.Caller, ns, id strin
 		if err != nil || c == nil {
 			return j, registry.Result{}, err
 		}
-		var command registry.Command = c
-		if !s.followsRules(registry.JobRules) {
-			command = &c.Ping
-		}
-		result, err := s.Commit(ctx, command)
+		result, err := s.Commit(ctx, c)
 		if c.Pings && !c.Leaves {
 			s.Access.AuditPing(who, &c.Ping, &result, err)
 		}

@@ -13,16 +13,6 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// RequireRules refuses a request for a field that needs a higher rules level than the cluster has.
-func (s *Service) RequireRules(ctx context.Context, level uint32, field string) error {
-	reached, err := s.ReachedRules(ctx, level)
-	if err == nil && !reached {
-		return problem.RulesTooOld(field, "%s needs rules level %d, which the cluster reaches about 10 s after every node runs a version that knows it: "+
-			"upgrade or remove the older nodes (see rollcall cluster status)", field, level)
-	}
-	return err
-}
-
 // admitGrant checks a registration that is known to be valid.
 func (s *Service) admitGrant(ctx context.Context, who access.Caller, c *registry.Grant) error {
 	if err := s.Access.AuthorizeGrant(ctx, who, c); err != nil {
@@ -33,36 +23,7 @@ func (s *Service) admitGrant(ctx context.Context, who access.Caller, c *registry
 			return err
 		}
 	}
-	if err := s.admitPerson(ctx, who, c); err != nil {
-		return err
-	}
-	if c.Continues != 0 && !s.followsRules(registry.DrainRules) {
-		c.Continues = 0 // the end record does not know of a drain either
-	}
-	switch {
-	case c.Spec.Check.Critical:
-		return s.RequireRules(ctx, registry.DrainRules, params.Check)
-	case c.Spec.IsChild():
-		return s.RequireRules(ctx, registry.PresenceRules, params.Parent)
-	case c.Spec.Owner != "":
-		return s.RequireRules(ctx, registry.PresenceRules, params.Owner)
-	case c.Spec.OnClose.Leaves:
-		return s.RequireRules(ctx, registry.PresenceRules, "leave_on_close_ms")
-	}
-	return s.admitID(ctx, c.ID)
-}
-
-// admitID keeps an id out of the registry while an older node would refuse its heartbeats, and
-// the cursor of a list that stops at it.
-func (s *Service) admitID(ctx context.Context, id string) error {
-	if !params.IsWideID(id) {
-		return nil
-	}
-	err := s.RequireRules(ctx, registry.PresenceRules, params.ID)
-	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Field == params.ID {
-		p.Detail = problem.Quote(id) + " has one of + | = ' #, and such an " + p.Detail
-	}
-	return err
+	return s.admitPerson(ctx, who, c)
 }
 
 // refusedGrant returns the problem for a Grant that this node has applied, or nil. A parent that
@@ -89,9 +50,6 @@ func (s *Service) RegisterLeases(ctx context.Context, l *Registration, f *params
 		return wire.Registered{}, err
 	}
 	if err := s.Access.ChargeOwner(l.Who, access.OpRegister, len(grants)-1); err != nil { // the request has paid for one
-		return wire.Registered{}, err
-	}
-	if err := s.RequireRules(ctx, registry.PresenceRules, "leases"); err != nil {
 		return wire.Registered{}, err
 	}
 	for i := range grants {

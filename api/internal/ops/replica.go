@@ -165,20 +165,3 @@ func (s *Service) ShowLive(l *registry.Lease, replica *registry.Replica, mono ti
 	shown.Flapping = replica.Flapping(l.NS, l.ID, replica.ClusterNow(mono))
 	return shown
 }
-
-// followsRules reports whether this replica has reached a rules level.
-func (s *Service) followsRules(level uint32) (follows bool) {
-	s.Node.View(func(replica *registry.Replica, _ time.Duration) { follows = replica.Rules() >= level })
-	return follows
-}
-
-// ReachedRules reports whether the cluster has reached a rules level. Commands of that level
-// must not be proposed before: a node of an older version would stop at such an entry.
-func (s *Service) ReachedRules(ctx context.Context, level uint32) (bool, error) {
-	if s.followsRules(level) {
-		return true, nil
-	}
-	// This replica may lag behind the entry that raised the level.
-	err := s.AwaitConsistency(ctx, backend.Leader)
-	return err == nil && s.followsRules(level), err
-}

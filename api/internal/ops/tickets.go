@@ -106,13 +106,13 @@ func (s *Service) AdmitRenewal(who access.Caller, ns, id string, epoch uint64) (
 func (s *Service) LapsedMemberships(who access.Caller, epochs ...uint64) (leaves []registry.Command) {
 	var patches []registry.Command
 	var events int // of the patches, whose profile also reaches the owner's other tabs
-	check := func(l *registry.Lease, rules uint32) {
+	check := func(l *registry.Lease) {
 		switch {
 		case !who.OwnsID(l.NS, l.ID):
 		case !who.MayJoin(l.Spec.Service):
 			leaves = append(leaves, &registry.Leave{NS: l.NS, ID: l.ID, Epoch: l.Epoch})
 		default:
-			if patch := profilePatch(who, l, rules); patch != nil {
+			if patch := profilePatch(who, l); patch != nil {
 				patches = append(patches, patch)
 			}
 		}
@@ -125,13 +125,13 @@ func (s *Service) LapsedMemberships(who access.Caller, epochs ...uint64) (leaves
 			}
 			l, _ := r.Lease(ns, id)
 			events = r.OwnerLeases(ns, l.Spec.Owner)
-			check(&l, r.Rules())
+			check(&l)
 			for child := range r.Children(epoch) {
-				check(&child, r.Rules())
+				check(&child)
 			}
 		}
 	})
-	if len(patches) > 0 && s.followsRules(registry.PeopleRules) && s.Access.ChargeEvents(who, max(events, len(patches))) == nil {
+	if len(patches) > 0 && s.Access.ChargeEvents(who, max(events, len(patches))) == nil {
 		return append(leaves, patches...)
 	}
 	return leaves
@@ -139,16 +139,13 @@ func (s *Service) LapsedMemberships(who access.Caller, epochs ...uint64) (leaves
 
 // profilePatch returns the patch that gives a lease the profile of the caller's ticket, or nil if the
 // lease has that profile or a newer one.
-func profilePatch(who access.Caller, l *registry.Lease, rules uint32) *registry.Patch {
+func profilePatch(who access.Caller, l *registry.Lease) *registry.Patch {
 	profile, stamp := who.Profile()
 	if has := &l.Spec.Person; has.Profile == profile || profile != "" && !stamp.After(has.Stamp) || !l.ByTicket() {
 		return nil
 	}
 
-	person := &registry.PersonPatch{Profile: new(profile)}
-	if rules >= registry.ProfileRules {
-		person.Stamp = stamp
-	}
+	person := &registry.PersonPatch{Profile: new(profile), Stamp: stamp}
 	return &registry.Patch{NS: l.NS, ID: l.ID, Epoch: l.Epoch, Person: person}
 }
 

@@ -100,35 +100,6 @@ func (f *Members) RunReport(failed bool) wire.RunReport {
 	return r
 }
 
-// RulesOfReport returns the rules level that a report needs, and the parameter that needs it.
-func RulesOfReport(r *job.Report) (level uint32, name string) {
-	switch {
-	case r.Plain:
-		return registry.PingRules, "ping"
-	case r.Alive:
-		return registry.RunAliveRules, alive
-	case r.Heartbeat:
-		return registry.JobOptionRules, heartbeat
-	case r.AwaitRetry:
-		return registry.JobOptionRules, jobAwaitRetry
-	case r.Timing.Schedule == nil:
-		return registry.JobRules, "run"
-	case job.IsNewForm(*r.Timing.Schedule):
-		return registry.JobOptionRules, jobSchedule
-	}
-	return registry.JobRules, jobSchedule
-}
-
-// RulesOfDeclaration returns the rules level that some expectations need, and a name for the refusal.
-func RulesOfDeclaration(list []wire.Expectation) (level uint32, name string) {
-	for _, x := range list {
-		if x.Service != "" || x.Tags != nil || x.AwaitRetry || job.IsNewForm(x.Schedule) {
-			return registry.JobOptionRules, "the declaration of " + x.Subject.Name
-		}
-	}
-	return registry.IncidentRules, "expect"
-}
-
 // timing takes the members of an expectation that only a job has.
 func (f *Members) timing(x *wire.Expectation, limits backend.Limits) {
 	span := func(name string) int64 {

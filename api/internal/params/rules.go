@@ -86,9 +86,6 @@ func IsID(text string) string {
 	return ""
 }
 
-// IsWideID reports whether an id has a character that nodes refuse below registry.PresenceRules.
-func IsWideID(id string) bool { return strings.ContainsAny(id, "+|='#") }
-
 // IsPrefix is the rule of what an id may begin with.
 func IsPrefix(text string) string {
 	if len(text) > wire.MaxID || !IDAlphabet.ContainsOnly(text) {

@@ -40,11 +40,6 @@ func WithSubcode(subcode wire.Subcode, p *wire.Problem) *wire.Problem {
 	return p
 }
 
-// RulesTooOld returns the problem for a field that needs a higher rules level than the cluster has.
-func RulesTooOld(field, format string, args ...any) *wire.Problem {
-	return WithSubcode(wire.SubcodeRulesLevel, Invalid(field, format, args...))
-}
-
 // TooLarge returns the problem for a body beyond a limit. source names the setting.
 func TooLarge(limit int64, source string) *wire.Problem {
 	p := wire.NewProblem(wire.CodeTooLarge, fmt.Sprintf("the body is larger than %d bytes (%s)", limit, source))

@@ -61,9 +61,6 @@ func (s *Bans) commit(ctx context.Context, r *exchange.Request, c *registry.PutB
 	if err := cmp.Or(s.Access.AuthorizeNamespace(r.Caller, access.PermissionBan, r.NS), invalid); err != nil {
 		return exchange.Response{}, err
 	}
-	if err := s.RequireRules(ctx, registry.BanRules, action); err != nil {
-		return exchange.Response{}, err
-	}
 	c.Ban.NS, c.By = r.NS, r.Caller.TokenID()
 	result, err := s.Commit(ctx, c)
 	switch {

@@ -17,7 +17,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
 )
 
 // ConsulAPI is api.ConsulAPI.
@@ -157,9 +156,6 @@ func (s *Catalog) GetServers(ctx context.Context, r *exchange.Request) (exchange
 func (s *Catalog) PutNode(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	var update wire.NodeUpdate
 	if err := s.decodeWrite(r, &update); err != nil {
-		return exchange.Response{}, err
-	}
-	if err := s.RequireRules(ctx, registry.PresenceRules, "records"); err != nil {
 		return exchange.Response{}, err
 	}
 	return respondJSON(s.Consul.UpdateNode(r.HTTP.WithContext(ctx), r.NS, r.ID, update))

@@ -37,7 +37,7 @@ func (s *Incidents) GetDrains(_ context.Context, r *exchange.Request) (exchange.
 func (s *Incidents) PutDrain(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	f := r.Members()
 	reason, author := f.Note()
-	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, f.Done(), registry.DrainRules, "a kept drain"); err != nil {
+	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, f.Done()); err != nil {
 		return exchange.Response{}, err
 	}
 
@@ -45,11 +45,6 @@ func (s *Incidents) PutDrain(ctx context.Context, r *exchange.Request) (exchange
 	s.Node.View(func(replica *registry.Replica, _ time.Duration) { l, _ = replica.Lease(r.NS, r.ID) })
 	if !l.Spec.ObeysKeptDrain(registry.LatestRules) {
 		return exchange.Response{}, problem.Invalid("id", "%s is a job or contends for a lock, so it gets no traffic: pause the job, or stop the program", r.ID)
-	}
-	if !l.Spec.ObeysKeptDrain(registry.DrainRules) {
-		if err := s.RequireRules(ctx, registry.PingedDrainRules, "a kept drain of a pinged instance"); err != nil {
-			return exchange.Response{}, err
-		}
 	}
 
 	d := wire.Drain{ID: r.ID, CreatedAt: s.now(), Author: authorOf(r, author), Reason: reason}
@@ -62,7 +57,7 @@ func (s *Incidents) PutDrain(ctx context.Context, r *exchange.Request) (exchange
 
 // DeleteDrain ends a kept drain and that of the live lease, and returns it as it was.
 func (s *Incidents) DeleteDrain(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, nil, registry.DrainRules, "a kept drain"); err != nil {
+	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, nil); err != nil {
 		return exchange.Response{}, err
 	}
 	var stored string

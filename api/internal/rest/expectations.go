@@ -26,8 +26,7 @@ func (s *Incidents) PostExpectations(ctx context.Context, r *exchange.Request) (
 	}
 	f := r.Members()
 	d := f.Declaration(r.NS, ledger.MaxExpectationsPerNS, s.Limits)
-	level, feature := params.RulesOfDeclaration(d.Expectations)
-	err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, f.Done(), level, feature)
+	err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, f.Done())
 	if err != nil {
 		return exchange.Response{}, err
 	}
@@ -66,7 +65,7 @@ func (s *Incidents) PostExpectations(ctx context.Context, r *exchange.Request) (
 // DeleteExpectation deletes an expectation, and returns it as it was.
 func (s *Incidents) DeleteExpectation(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	subjects := r.Query.Expected()
-	stored, err := s.beginWrite(ctx, r, r.Query.Err(), "expect")
+	stored, err := s.beginWrite(ctx, r, r.Query.Err())
 	if err != nil {
 		return exchange.Response{}, err
 	}

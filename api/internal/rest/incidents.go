@@ -84,7 +84,7 @@ func (s *Incidents) GetIncident(_ context.Context, r *exchange.Request) (exchang
 func (s *Incidents) PostDismiss(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	f := r.Members()
 	reason, author := f.Note()
-	stored, err := s.beginWrite(ctx, r, f.Done(), "dismiss")
+	stored, err := s.beginWrite(ctx, r, f.Done())
 	if err != nil {
 		return exchange.Response{}, err
 	}
@@ -126,20 +126,17 @@ func (s *Incidents) snapshotFor(r *exchange.Request) *ledger.Snapshot {
 }
 
 // beginWrite is prepareWrite, and returns the records.
-func (s *Incidents) beginWrite(ctx context.Context, r *exchange.Request, invalid error, what string) (*ledger.Snapshot, error) {
-	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, invalid, registry.IncidentRules, what); err != nil {
+func (s *Incidents) beginWrite(ctx context.Context, r *exchange.Request, invalid error) (*ledger.Snapshot, error) {
+	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, invalid); err != nil {
 		return nil, err
 	}
 	return s.Incidents.Stored(), nil
 }
 
-// prepareWrite checks the namespace, the result of decoding the request, and the rules level. It returns
+// prepareWrite checks the namespace and the result of decoding the request. It returns
 // when the replica has every write that was acknowledged before the request, by whichever node.
-func prepareWrite(ctx context.Context, s *ops.Service, r *exchange.Request, permission string, invalid error, level uint32, what string) error {
+func prepareWrite(ctx context.Context, s *ops.Service, r *exchange.Request, permission string, invalid error) error {
 	if err := cmp.Or(s.Access.AuthorizeNamespace(r.Caller, permission, r.NS), invalid); err != nil {
-		return err
-	}
-	if err := s.RequireRules(ctx, level, what); err != nil {
 		return err
 	}
 	return s.AwaitConsistency(ctx, backend.Linearizable)

@@ -88,7 +88,7 @@ func (s *Jobs) DeleteJob(ctx context.Context, r *exchange.Request) (exchange.Res
 }
 
 func (s *Jobs) manage(ctx context.Context, r *exchange.Request, action string, change func(*job.Job)) (exchange.Response, error) {
-	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, nil, registry.JobRules, action); err != nil {
+	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, nil); err != nil {
 		return exchange.Response{}, err
 	}
 	var shown wire.Job

@@ -7,7 +7,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
 )
 
 // DeleteMail deletes up to registry.MaxDeleted messages of a mailbox, an owner or a sender.
@@ -17,9 +16,6 @@ func (s *Mail) DeleteMail(ctx context.Context, r *exchange.Request) (exchange.Re
 	}
 	c, field := r.Query.MailToDelete(r.NS)
 	if err := r.Query.Err(); err != nil {
-		return exchange.Response{}, err
-	}
-	if err := s.RequireRules(ctx, registry.SenderRules, field); err != nil {
 		return exchange.Response{}, err
 	}
 	var done wire.MailDeleted

@@ -4,7 +4,6 @@ import (
 	"math"
 	"net/http"
 	"strconv"
-	"time"
 
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
@@ -16,20 +15,12 @@ const (
 	maxPageBytes = 4 << 20
 	// envelopeBytes is about what a response adds to the body of each message.
 	envelopeBytes = 256
-
-	// Up to release 51a477d8, the inbox of the Python client sends no wire.HeaderPageBytes, and
-	// requests a page again if it takes more than 5 s. This size takes 3 s at 64 kbit/s.
-	pythonPageBytes = 24 << 10
-	pythonUserAgent = "rollcall-python"
 )
 
 // askedPageBytes returns the size of the page that a request for messages should get.
-func askedPageBytes(r *http.Request, wait time.Duration) (int, error) {
+func askedPageBytes(r *http.Request) (int, error) {
 	text := r.Header.Get(wire.HeaderPageBytes)
-	switch {
-	case text == "" && wait > 0 && r.UserAgent() == pythonUserAgent:
-		return pythonPageBytes, nil
-	case text == "":
+	if text == "" {
 		return math.MaxInt, nil
 	}
 

@@ -59,7 +59,7 @@ func (s *Mail) GetMessages(ctx context.Context, r *exchange.Request) (exchange.R
 		return exchange.Response{}, err
 	}
 	var err error
-	if q.bytes, err = askedPageBytes(r.HTTP, q.wait); err != nil {
+	if q.bytes, err = askedPageBytes(r.HTTP); err != nil {
 		return exchange.Response{}, err
 	}
 

@@ -65,9 +65,6 @@ func (s *Mail) GetOwnerMessage(ctx context.Context, r *exchange.Request) (exchan
 
 // DeleteOwnerMessage cancels a message to an owner. Repeating it gives the same state.
 func (s *Mail) DeleteOwnerMessage(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	if err := s.RequireRules(ctx, registry.FleetRules, "cancel"); err != nil {
-		return exchange.Response{}, err
-	}
 	result, err := s.Commit(ctx, &registry.DeleteMail{NS: r.NS, Owner: r.ID, Message: new(r.Message)})
 	if err == nil && result.Code == registry.NoMessage {
 		err = noOwnerMessage(r)

@@ -17,9 +17,6 @@ func (s *Mail) DeleteOwner(ctx context.Context, r *exchange.Request) (exchange.R
 	if err := s.Access.AuthorizeNamespace(r.Caller, access.PermissionManageMail, r.NS); err != nil {
 		return exchange.Response{}, err
 	}
-	if err := s.RequireRules(ctx, registry.ForgetRules, "forget"); err != nil {
-		return exchange.Response{}, err
-	}
 
 	c := &registry.ForgetOwner{NS: r.NS, Owner: r.ID}
 	if params.IsID(r.ID) == "" { // other text could name one of the registry's own mailboxes

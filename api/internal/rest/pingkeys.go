@@ -90,11 +90,8 @@ func labelsOf(key *registry.Token) (service string, tags []string) {
 func (s *PingKeys) PostKey(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	r.Header.Set("Cache-Control", "no-store")
 	f := r.Members()
-	t, level, feature := f.NewPingKey(r.NS), uint32(registry.JobRules), "ping-key"
-	if t.Services != nil {
-		level, feature = registry.JobOptionRules, params.Service
-	}
-	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageKeys, f.Done(), level, feature); err != nil {
+	t := f.NewPingKey(r.NS)
+	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageKeys, f.Done()); err != nil {
 		return exchange.Response{}, err
 	}
 	valid := slices.DeleteFunc(pingKeys(s.Node.View), func(k wire.PingKey) bool { return k.RevokedAt != 0 })
@@ -121,7 +118,7 @@ func (s *PingKeys) GetKeys(_ context.Context, r *exchange.Request) (exchange.Res
 
 // DeleteKey revokes a key. A repeated request gets the same response.
 func (s *PingKeys) DeleteKey(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageKeys, nil, registry.JobRules, "ping-key"); err != nil {
+	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageKeys, nil); err != nil {
 		return exchange.Response{}, err
 	}
 	key, err := s.find(r.NS, r.ID)

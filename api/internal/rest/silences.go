@@ -11,10 +11,10 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/calendar"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/job"
-	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -35,25 +35,15 @@ func (s *Incidents) GetSilences(_ context.Context, r *exchange.Request) (exchang
 func (s *Incidents) PostSilence(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	f := r.Members()
 	silence, length := f.NewSilence(s.now())
-	level, what := uint32(registry.IncidentRules), "silence"
-	if isPlan(silence) {
-		level, what = registry.PlannedSilenceRules, "a planned silence"
-	}
-	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, f.Done(), level, what); err != nil {
+	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, f.Done()); err != nil {
 		return exchange.Response{}, err
-	}
-	if silence.Match == wire.MatchAny && lockname.IsFreeText(silence.Name) {
-		if reached, err := s.ReachedRules(ctx, registry.LockNameRules); err != nil || !reached {
-			silence.Name = lockname.Key(silence.Name) // which a leader of any release matches
-		}
 	}
 	silence.NS, silence.Author, silence.CreatedAt = r.NS, authorOf(r, silence.Author), s.now()
 	silence.Until = cmp.Or(silence.From, silence.CreatedAt) + wire.Time(length.Milliseconds())
 	silence = job.Window(silence, silence.CreatedAt)
 
-	if err := s.confine(ctx, r, &silence); err != nil {
-		return exchange.Response{}, err
-	}
+	// A bound token's silence spares the cluster's nodes and receivers, future ones included.
+	silence.SparesCluster = !r.Caller.OwnsCluster() && incident.ReachesCluster(silence)
 	replaced, err := s.replacedBy(ctx, r, silence)
 	if err != nil {
 		return exchange.Response{}, err
@@ -68,7 +58,7 @@ func (s *Incidents) PostSilence(ctx context.Context, r *exchange.Request) (excha
 // and a name; a recurring silence then resumes with its next window. It returns the silence as it was.
 func (s *Incidents) DeleteSilence(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	named := r.Query.Silence(r.NS)
-	if _, err := s.beginWrite(ctx, r, r.Query.Err(), "silence"); err != nil {
+	if _, err := s.beginWrite(ctx, r, r.Query.Err()); err != nil {
 		return exchange.Response{}, err
 	}
 	for { // again if another change was committed first; ctx has a deadline

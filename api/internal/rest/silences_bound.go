@@ -8,33 +8,11 @@ import (
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
-	"github.com/rollcall/rollcall/registry"
 )
 
 // A bound token cannot change whether the cluster's own incidents are reported. Its silences spare them, and it
 // cannot end a silence that covers them. So the name n3 can have two silences: the operators' for the node, and a
 // team's for its machine.
-
-// confine marks a bound token's silence, so that it spares the cluster's nodes and receivers, future ones included.
-func (s *Incidents) confine(ctx context.Context, r *exchange.Request, silence *wire.Silence) error {
-	if r.Caller.OwnsCluster() || !incident.ReachesCluster(*silence) {
-		return nil
-	}
-
-	reached, err := s.ReachedRules(ctx, registry.BoundSilenceRules)
-	if err != nil || reached {
-		silence.SparesCluster = reached
-		return err
-	}
-
-	// A leader of an earlier release would ignore the mark.
-	if offLimits, err := s.isOffLimits(ctx, r, *silence); err != nil || !offLimits {
-		return err
-	}
-	return s.Access.ForbidCluster(r.Caller, silence.Name, fmt.Sprintf(
-		"below rules level %d this silence would also cover the node or receiver %s: silence an id, a service or a machine of that name, or use a token without bindings",
-		registry.BoundSilenceRules, silence.Name))
-}
 
 // replacedBy returns the stored silence that differs from a new one in its mark, if the caller may end it.
 func (s *Incidents) replacedBy(ctx context.Context, r *exchange.Request, silence wire.Silence) ([]wire.Silence, error) {

@@ -20,9 +20,6 @@ func (s *Incidents) PostStartup(ctx context.Context, r *exchange.Request) (excha
 	if err := cmp.Or(f.Done(), s.Access.AuthorizeService(r.Caller, access.PermissionRegister, r.NS, r.ID, report.Service)); err != nil {
 		return exchange.Response{}, err
 	}
-	if err := s.RequireRules(ctx, registry.StartupRules, "a warning about a release"); err != nil {
-		return exchange.Response{}, err
-	}
 	if err := s.AwaitConsistency(ctx, backend.Leader); err != nil {
 		return exchange.Response{}, err
 	}

@@ -78,13 +78,9 @@ func (s *TicketKeys) DeleteKey(ctx context.Context, r *exchange.Request) (exchan
 }
 
 // commit commits a command about a key, returns its refusal as an error, and updates k from the
-// replica. It proposes nothing below registry.TicketRules.
+// replica.
 func (s *TicketKeys) commit(ctx context.Context, cmd registry.Command, k *registry.TicketKey) (registry.Code, error) {
-	result := registry.Result{Code: registry.RulesTooOld}
-	reached, err := s.ReachedRules(ctx, registry.TicketRules)
-	if reached {
-		result, err = s.Commit(ctx, cmd)
-	}
+	result, err := s.Commit(ctx, cmd)
 	if err != nil {
 		return result.Code, err
 	}
@@ -108,9 +104,6 @@ func keyCommandError(code registry.Code, k *registry.TicketKey) error {
 	case registry.TooManyTokens:
 		return problem.Invalid(fieldPublicKey, "a namespace has at most %d active ticket keys, and a cluster %d: revoke one that is not needed",
 			registry.MaxActiveTicketKeys, registry.MaxTicketKeys)
-	case registry.RulesTooOld:
-		return problem.RulesTooOld(fieldPublicKey, "tickets need rules level %d, which the cluster reaches about 10 s after every node runs a version that knows it: "+
-			"upgrade or remove the older nodes (see rollcall cluster status)", registry.TicketRules)
 	}
 	return fmt.Errorf("the command for ticket key %s was refused with code %d", k.ID, code)
 }

@@ -29,9 +29,6 @@ func (s *Admin) PostToken(ctx context.Context, r *exchange.Request) (exchange.Re
 	if err := f.Done(); err != nil {
 		return exchange.Response{}, err
 	}
-	if err := s.checkTokenRules(ctx, &t); err != nil {
-		return exchange.Response{}, err
-	}
 	credential := wire.NewCredential(s.Access.Pin)
 	t.ID, t.Hash, t.CreatedBy = credential.ID, credential.Hash(), r.Caller.TokenID()
 	err := s.commitToken(ctx, &registry.CreateToken{Token: t}, t.ID)
@@ -40,23 +37,6 @@ func (s *Admin) PostToken(ctx context.Context, r *exchange.Request) (exchange.Re
 		return exchange.Response{}, err
 	}
 	return exchange.Response{Status: http.StatusCreated, Body: wire.CreatedToken{ID: t.ID, Token: credential.Text()}}, nil
-}
-
-// checkTokenRules refuses a token for backups, or one that is bound to services, while an earlier
-// release may still read the tokens.
-func (s *Admin) checkTokenRules(ctx context.Context, t *registry.Token) error {
-	if len(t.Services) > 0 {
-		return s.RequireRules(ctx, registry.ServiceTokenRules, "services")
-	}
-	if t.Role != registry.BackupRole {
-		return nil
-	}
-	reached, err := s.ReachedRules(ctx, registry.BackupTokenRules)
-	if err != nil || reached {
-		return err
-	}
-	return problem.RulesTooOld(fieldTokens, "tokens for backups need rules level %d: rollcall cluster status says what keeps the cluster below it; "+
-		"an admin token takes backups meanwhile", registry.BackupTokenRules)
 }
 
 // GetTokens lists the first token and then the stored ones, oldest first.
@@ -156,15 +136,8 @@ func (s *Admin) beginTokenRequest(r *exchange.Request) error {
 	return nil
 }
 
-// commitToken commits a command about a token and returns its refusal as an error. It proposes
-// nothing below registry.TokenRules.
+// commitToken commits a command about a token and returns its refusal as an error.
 func (s *Admin) commitToken(ctx context.Context, cmd registry.Command, id string) error {
-	switch reached, err := s.ReachedRules(ctx, registry.TokenRules); {
-	case err != nil:
-		return err
-	case !reached:
-		return tokenCommandError(registry.RulesTooOld, id)
-	}
 	result, err := s.Commit(ctx, cmd)
 	if err != nil {
 		return err
@@ -184,9 +157,6 @@ func tokenCommandError(code registry.Code, id string) error {
 			"create another with rollcall token create --role admin, without --ns, --id and --service, before you revoke it")
 	case registry.TooManyTokens:
 		return problem.Invalid(fieldTokens, "the cluster has %d valid tokens, which is the limit: revoke one that is not needed", registry.MaxTokens)
-	case registry.RulesTooOld:
-		return problem.RulesTooOld(fieldTokens, "tokens need rules level %d, which the cluster reaches about 10 s after every node runs a version that knows it: "+
-			"upgrade or remove the older nodes (see rollcall cluster status); the first token works meanwhile", registry.TokenRules)
 	}
 	return fmt.Errorf("the command for token %s was refused with code %d", id, code)
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/snapshot"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -67,9 +66,6 @@ func (c *session) openWatch(ctx context.Context, q *call, f *params.Members) (an
 	isPeople := filter.View == watch.ViewPeople
 	open := c.server.feeds.Open
 	if isPeople {
-		if err := c.server.RequireRules(ctx, registry.MetaOrderRules, params.View); err != nil { // an older node names that field, too
-			return nil, nil, err
-		}
 		open, w.busy = c.server.rooms.Open, true // no bookmark comes before the snapshot
 		c.mu.Lock()
 		c.window.required = true // a slow client has to skip to the latest state

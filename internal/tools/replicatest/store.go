@@ -22,9 +22,11 @@ type Store struct {
 	Applied func(*registry.Outcome) // if set, is called after each entry
 }
 
-// New returns a store with an empty replica, on a day in 2026.
+// New returns a store with an empty replica at the latest rules level, on a day in 2026.
 func New() *Store {
-	return &Store{Replica: registry.NewReplica("n1"), Term: 1, Wall: 1_795_000_000_000, Mono: func() time.Duration { return 0 }}
+	s := &Store{Replica: registry.NewReplica("n1"), Term: 1, Wall: 1_795_000_000_000, Mono: func() time.Duration { return 0 }}
+	s.ApplyLocked(registry.Entry{Commands: []registry.Command{&registry.SetRules{Level: registry.LatestRules}}})
+	return s
 }
 
 // Apply applies commands in one entry.

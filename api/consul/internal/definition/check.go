@@ -29,7 +29,7 @@ type checkDefinition struct {
 	Output, Token, Shell, H2PingUseTLS, ProxyHTTP, ProxyGRPC ignoredValue
 }
 
-// looseBool takes any value, because released versions do.
+// looseBool takes any value, such as the "" of a template with an unset variable.
 type looseBool bool
 
 func (b *looseBool) UnmarshalJSON(data []byte) error {

@@ -1,0 +1,36 @@
+package ops
+
+import (
+	"context"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// RequireRules refuses a request for a field that needs a higher rules level than the cluster has.
+// Call it before proposing a command of a level above registry.MinServingRules: during an upgrade
+// or a hold, the cluster may have nodes that would stop at such an entry.
+func (s *Service) RequireRules(ctx context.Context, level uint32, field string) error {
+	if s.rulesLevel() >= level {
+		return nil
+	}
+
+	// This replica may lag behind the entry that raised the level.
+	if err := s.AwaitConsistency(ctx, backend.Leader); err != nil {
+		return err
+	}
+	if s.rulesLevel() >= level {
+		return nil
+	}
+
+	p := problem.Invalid(field, "%s needs rules level %d: rollcall cluster status says what keeps the cluster below it", field, level)
+	return problem.WithSubcode(wire.SubcodeRulesLevel, p)
+}
+
+func (s *Service) rulesLevel() (level uint32) {
+	s.Node.View(func(r *registry.Replica, _ time.Duration) { level = r.Rules() })
+	return level
+}
