@@ -59,7 +59,7 @@ func TestLifeOfALease(t *testing.T) {
 	if gone.State != "left" || !reflect.DeepEqual(*gone.Certificate, cert) || gone.Seq != 5 {
 		t.Fatalf("gone %+v", gone)
 	}
-	if p := c.beat("web-1", g.Epoch, 6).refuses(wire.CodeLeaseEnded); *p.Certificate != cert {
+	if p := c.beat("web-1", g.Epoch, 6).refuses(wire.CodeLeaseEnded); !reflect.DeepEqual(*p.Certificate, cert) {
 		t.Fatalf("certificate %+v", p.Certificate)
 	}
 }

@@ -197,17 +197,13 @@ func TestRefusedCatalogWriteNamesTheTokenThatItNeeds(t *testing.T) {
 }
 
 func TestAgentPassesOnTheRefusalOfAService(t *testing.T) {
-	for name, refusal := range map[string]wire.RelayResult{
-		"older node": {Status: http.StatusForbidden, Body: "Permission denied: token a is bound to the services web: use another token for pay"},
-		"reworded":   {Status: http.StatusForbidden, Body: "other words", Subcode: wire.SubcodeBoundToServices},
-	} {
-		n, _, link := newWritingAgent(t)
-		link.relayed = refusal
+	refusal := wire.RelayResult{Status: http.StatusForbidden, Body: "some words", Subcode: wire.SubcodeBoundToServices}
+	n, _, link := newWritingAgent(t)
+	link.relayed = refusal
 
-		w := httptest.NewRecorder()
-		n.ServeHTTP(w, httptest.NewRequest(http.MethodPut, "http://localhost/v1/catalog/register", strings.NewReader("{}")))
-		if got := w.Body.String(); got != refusal.Body {
-			t.Errorf("%s: got %q, want %q", name, got, refusal.Body)
-		}
+	w := httptest.NewRecorder()
+	n.ServeHTTP(w, httptest.NewRequest(http.MethodPut, "http://localhost/v1/catalog/register", strings.NewReader("{}")))
+	if got := w.Body.String(); got != refusal.Body {
+		t.Errorf("got %q, want %q", got, refusal.Body)
 	}
 }

@@ -35,7 +35,7 @@ type Incidents struct {
 	Incidents []Incident `json:"incidents"`
 	Total     int        `json:"total"` // on all pages
 	Open      int        `json:"open"`  // that pass the filters, whatever state was asked for
-	// Replicated is false below rules level 4, where each node evaluates and numbers the incidents by itself.
+	// Replicated is false in a new cluster, until a leader has evaluated the incidents for the first time.
 	Replicated bool `json:"replicated"`
 }
 

@@ -59,7 +59,7 @@ type Incident struct {
 	Cause   string  `json:"cause"`             // of its beginning; it never changes
 	Summary string  `json:"summary"`           // one sentence: what is wrong, or how it ended
 
-	// Thing is the subject as PathThings lists it. Earlier releases leave it out.
+	// Thing is the subject as PathThings lists it.
 	Thing *ThingRef `json:"thing,omitempty"`
 
 	// Severity is SeverityCritical during an outage, and after the end of an incident that had one.

@@ -39,8 +39,7 @@ type Message struct {
 	Owner      string          `json:"owner,omitempty"`   // the owner to whom it was sent, if any
 	Service    string          `json:"service,omitempty"` // the service to which it was sent, if any
 	Strict     bool            `json:"strict,omitempty"`  // see NewMessage.Strict
-	// ExpiresInMS is the time that the message had left when the node read it. It is 0 for a dead letter,
-	// and from a node of an earlier release.
+	// ExpiresInMS is the time that the message had left when the node read it. It is 0 for a dead letter.
 	ExpiresInMS int64 `json:"expires_in_ms,omitempty"`
 }
 

@@ -33,8 +33,7 @@ const (
 	CodeOverloaded           Code = "overloaded"
 )
 
-// Subcode tells apart problems that have the same Code. Most problems have none, and nodes of
-// earlier releases never send one. Later releases may add values.
+// Subcode tells apart problems that have the same Code. Most problems have none. Later releases may add values.
 type Subcode string
 
 // The subcodes of CodeInvalidRequest.

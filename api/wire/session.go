@@ -6,7 +6,6 @@ const (
 	SessionCBOR = "rollcall.v1.cbor" // binary frames
 
 	// SessionParts is SessionJSON in which the server may send a long frame as a series of [Part].
-	// Older nodes do not know it, so a client offers SessionJSON after it.
 	SessionParts = "rollcall.v1.json.parts"
 )
 

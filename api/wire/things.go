@@ -52,7 +52,7 @@ type Things struct {
 	NextCursor string      `json:"next_cursor,omitempty"`
 	Kinds      []KindCount `json:"kinds"` // whatever the filters are
 	Voters     Voters      `json:"voters"`
-	Verdict    *Verdict    `json:"verdict,omitempty"` // whatever the filters are; absent on older nodes
+	Verdict    *Verdict    `json:"verdict,omitempty"` // whatever the filters are
 }
 
 // Verdict says in one sentence how the things are.

@@ -40,8 +40,7 @@ type Snapshot struct {
 type Bookmark struct {
 	Revision uint64 `json:"revision"`
 	Type     string `json:"type"` // EventBookmark
-	// StalenessMS is how old the data of the node may be, as in HeaderStaleness. It is nil
-	// if the node runs an older version that does not report it.
+	// StalenessMS is how old the data of the node may be, as in HeaderStaleness.
 	StalenessMS *uint64 `json:"staleness_ms,omitempty"`
 }
 

@@ -159,7 +159,7 @@ type Renewed struct {
 
 // A heartbeat or a batch may set HeaderBackground to "true" if nobody waits for its response. The node may then
 // delay it by up to a thirtieth of the TTL, so that many renewals share one commit, and reports that
-// time as WaitedMS. It is a header because older nodes refuse unknown fields.
+// time as WaitedMS.
 const HeaderBackground = "Rollcall-Background"
 
 // A batch of heartbeats may set HeaderRTT to the round trip of the client's previous renewal, in
@@ -167,7 +167,7 @@ const HeaderBackground = "Rollcall-Background"
 const HeaderRTT = "Rollcall-Rtt-Ms"
 
 // A request for messages may set HeaderPageBytes to the size in bytes that the response should not
-// exceed by much. The page still has at least one message. Older nodes ignore the header.
+// exceed by much. The page still has at least one message.
 const HeaderPageBytes = "Rollcall-Page-Bytes"
 
 // Heartbeats is the body of POST /v1/heartbeats: up to MaxBeats heartbeats, each a pair of
@@ -192,8 +192,7 @@ type RejectedBeat struct {
 	Seq   uint64 `json:"seq"`
 	Code  Code   `json:"code"`
 	// CurrentSeq is the last seq that the cluster accepted for the lease. It is set if the
-	// lease is alive and the refused seq was stale or too far ahead. Nodes of older
-	// versions do not send it, so it is 0 there.
+	// lease is alive and the refused seq was stale or too far ahead.
 	CurrentSeq uint64 `json:"current_seq,omitempty"`
 }
 
@@ -280,7 +279,7 @@ type Certificate struct {
 	JudgeStallMS  uint64 `json:"judge_stall_ms"`
 	EvictedBy     string `json:"evicted_by,omitempty"` // id of the token that evicted the lease
 
-	// What the lease had registered when it ended. Below rules level 3 all of it is left out.
+	// What the lease had registered when it ended. Records from before rules level 3 have none of it.
 	Address string             `json:"address,omitempty"`
 	Port    int                `json:"port,omitempty"`
 	Tags    *[]string          `json:"tags,omitempty"`
@@ -363,9 +362,8 @@ type Cluster struct {
 	Leader    string `json:"leader"`
 	Term      uint64 `json:"term"`
 	Revision  uint64 `json:"revision"`
-	// RulesLevel is 0 while a node of the first release belongs to the cluster. It rises
-	// when all nodes are upgraded; from then on, older versions cannot read the data of the
-	// cluster.
+	// RulesLevel rises when all nodes are upgraded; from then on, older versions cannot read the
+	// data of the cluster.
 	RulesLevel uint32     `json:"rules_level"`
 	Protection Protection `json:"protection"`
 	Nodes      []Node     `json:"nodes"`
@@ -383,7 +381,7 @@ type RulesBlocked struct {
 	LatestLevel   uint32   `json:"latest_level"`          // the highest level that the leader supports
 	Outdated      []string `json:"outdated,omitempty"`    // nodes that ran an older version when they last connected
 	Unreachable   []string `json:"unreachable,omitempty"` // nodes that have not connected since the leader started
-	QuotasPending bool     `json:"quotas_pending"`        // quotas in the leader's settings need a higher level, and are not enforced
+	QuotasPending bool     `json:"quotas_pending"`        // always false
 }
 
 // NodeRemoved is the answer to DELETE /v1/cluster/nodes/{id}.
@@ -440,8 +438,7 @@ type Node struct {
 	// LostVoterData says that the node has returned with another data directory, and that its
 	// earlier one still counts as a voter.
 	LostVoterData bool `json:"lost_voter_data,omitempty"`
-	// StalenessMS is how old the node's replica may be, or Unknown. Nodes of the first
-	// release do not send it.
+	// StalenessMS is how old the node's replica may be, or Unknown.
 	StalenessMS *int64 `json:"staleness_ms,omitempty"`
 }
 

@@ -182,7 +182,6 @@ func (t *knownToken) roleLacks(permission, otherRoles string) denial {
 	}
 }
 
-// boundToNamespaces must keep its wording: released commands read the namespace of their token from it.
 func (t *knownToken) boundToNamespaces(other string) denial {
 	return denial{
 		text:    fmt.Sprintf("is bound to the namespaces %s: use another token for %s", strings.Join(t.Namespaces, ", "), problem.Quote(other)),

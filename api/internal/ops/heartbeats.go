@@ -116,7 +116,7 @@ func (s *Service) RenewBatch(ctx context.Context, who access.Caller, ns string, 
 
 	batch := s.sumUp(beats, results)
 	batch.Revision = revision
-	if o.Background { // never 0, by which a client recognizes an older node
+	if o.Background { // the API promises at least 1
 		batch.WaitedMS = max(waited.Milliseconds(), 1)
 	}
 	return batch, results, nil

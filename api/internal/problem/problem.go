@@ -33,8 +33,7 @@ func Invalid(field, format string, args ...any) *wire.Problem {
 	return p
 }
 
-// WithSubcode sets the subcode of p, and returns p. Released clients know no subcodes and match
-// the detail instead, so the details of such problems must keep their wording.
+// WithSubcode sets the subcode of p, and returns p.
 func WithSubcode(subcode wire.Subcode, p *wire.Problem) *wire.Problem {
 	p.Subcode = subcode
 	return p

@@ -40,7 +40,7 @@ func (s *Incidents) PostExpectations(ctx context.Context, r *exchange.Request) (
 		x := &d.Expectations[i]
 		key := params.StoredSubject(x.Subject)
 		old := others[key]
-		x.CreatedAt, x.LockName = old.CreatedAt, cmp.Or(x.LockName, old.LockName) // earlier clients send only the key
+		x.CreatedAt, x.LockName = old.CreatedAt, cmp.Or(x.LockName, old.LockName) // a client may send only the key
 		if !reflect.DeepEqual(*x, old) {
 			changed = append(changed, x.Subject)
 		}

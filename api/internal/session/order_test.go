@@ -79,7 +79,6 @@ func TestMailFollowsTheRenewalOnANewSession(t *testing.T) {
 
 func newLatestNode() *backendtest.Node {
 	n := backendtest.New(0)
-	n.Apply(&registry.SetRules{Level: registry.LatestRules})
 	return n
 }
 

@@ -5,7 +5,7 @@ package apipath
 import "strings"
 
 // HeaderImplicitNS is "true" if the user has named no namespace, so that the command will move to the only
-// namespace of its token after a refusal. A node does not audit that refusal. Older nodes ignore the header.
+// namespace of its token after a refusal. A node does not audit that refusal.
 const HeaderImplicitNS = "Rollcall-Implicit-Namespace"
 
 // IsNamespaced reports whether a path belongs to a namespace. That is so for all paths

@@ -62,6 +62,7 @@ func NewWorld(t testing.TB, keep registry.Retention) *World {
 // NewWorldAt returns a world for making old data. Raise its level to registry.MinServingRules before the leader works.
 func NewWorldAt(t testing.TB, level uint32, keep registry.Retention) *World {
 	w := &World{TB: t, Store: replicatest.New(), Silent: map[string]int64{}, TTL: DefaultTTL}
+	w.Replica = registry.NewReplica("n1") // at level 0
 	w.Wall, w.Mono = Dawn, func() time.Duration { return w.Uptime }
 	w.MustApply(&registry.Serve{Term: 1, ClusterID: "c", Retention: keep}, &registry.SetRules{Level: level, FirstRevision: registry.FirstRevision(Dawn)})
 	w.FailOver()
