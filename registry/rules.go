@@ -23,10 +23,9 @@ const LatestRules = 6
 // by its own rules, and the first entry of a leader raises it to this level.
 const MinServingRules = 6
 
-// The rules level that each feature needs. Nobody may propose a command, or set a field of one, below
-// its level, because a node that does not know the level cannot decode it. Level 0 has the rules of the
-// first release. CHANGELOG.md names the level of each release. Two more features need level 3, but are
-// not part of the state: the journal of raftstore, and reports of a backlog.
+// The rules level that each feature of the state machine needs. Nobody may propose a command, or set a
+// field of one, below its level, because a node that does not know the level cannot decode it. Level 0
+// has the rules of the first release. CHANGELOG.md names the level of each release.
 const (
 	firstRevisionRules = 1 // a new cluster's revisions begin at SetRules.FirstRevision
 	clockStepRules     = 1 // the wall time of entries may go back, see nextWall
@@ -48,7 +47,6 @@ const (
 	originRules     = 3 // the state remembers where its revisions last jumped, see IndexOrigin
 
 	RemovalRules       = 4 // RecordRemoval
-	BackupTokenRules   = 4 // tokens with BackupRole
 	ServiceTokenRules  = 4 // Token.Services, which an earlier release could not enforce
 	SenderRules        = 4 // mail is charged to its sender; LimitOwnerMail and DeleteMail
 	IncidentRules      = 4 // WriteIncidents
@@ -61,28 +59,18 @@ const (
 	orphanRules        = 4 // the end record of a parent is kept until its last child has ended
 	endShareRules      = 4 // a full list of end records drops routine records first, instead of its oldest
 
-	DrainRules          = 5 // Grant.Continues, kept drains, and a Patch that reports a check; see drain.go
-	MetaOrderRules      = 5 // a membership records when each key of its meta was written; Written
-	PlannedSilenceRules = 5 // silences that start later or recur, which an earlier release would take to be in force
-	StrictRules         = 5 // Strict and After of Send and Deliver
-	missRules           = 5 // a mailbox records lost messages to services, see MailMiss
-	FleetRules          = 5 // DeleteMail.Message, and a declared id keeps its newest end record
-	JobOptionRules      = 5 // heartbeats and retries of runs, more forms of schedules, and a job's service and tags from its declaration or key
+	DrainRules     = 5 // Grant.Continues, kept drains, and a Patch that reports a check; see drain.go
+	MetaOrderRules = 5 // a membership records when each key of its meta was written; Written
+	StrictRules    = 5 // Strict and After of Send and Deliver
+	missRules      = 5 // a mailbox records lost messages to services, see MailMiss
+	FleetRules     = 5 // DeleteMail.Message, and a declared id keeps its newest end record
 
-	ForgetRules   = 6 // ForgetOwner
-	StartupRules  = 6 // the records of programs that have never passed their check, which an earlier leader would ignore
-	ProfileRules  = 6 // ProfileStamp, by which the newest profile reaches a person's older leases
-	deviceRules   = 6 // a sighting says whether its owner is a device
-	LockNameRules = 6 // a silence names a lock in free text, which an earlier leader would not match
-
-	RunAliveRules = 6 // a run's signs of life, which an earlier release would take for heartbeats
-
-	BoundSilenceRules = 6 // a bound token's silence spares the cluster's own incidents, which an earlier leader would mute
+	ForgetRules       = 6 // ForgetOwner
+	ProfileRules      = 6 // ProfileStamp, by which the newest profile reaches a person's older leases
+	deviceRules       = 6 // a sighting says whether its owner is a device
 	restoredPingRules = 6 // the restore of an old backup gives pinged leases a full TTL
 	PingedDrainRules  = 6 // a kept drain holds a pinged lease that has an address
 	previousRules     = 6 // Result.Previous, which an earlier follower could not decode
-
-	SpareRules = 6 // incidents of nodes without a vote, which an earlier leader would withdraw
 )
 
 // topicLevels passes the table to the packages under internal, which cannot import this package.

@@ -14,8 +14,7 @@ const MaxTokens = policy.MaxTokens
 const AdminRole = policy.AdminRole
 
 // BackupRole is the stored role of a reader's token that may also take backups. The API shows it as
-// a reader's, because responses gain no roles. Nobody may propose it below BackupTokenRules: an
-// earlier release would grant it nothing, but would show it under this name.
+// a reader's, because responses gain no roles.
 const BackupRole = "reader+backup"
 
 // The stored roles of ping keys, without and with the right to store output. Ping keys are kept like
