@@ -15,6 +15,9 @@ var nodeRow = row{
 		testenv.NeedPrograms(t, "node")
 		check(t, os.MkdirAll(dir+"/node_modules/@rollcall", 0o755))
 		check(t, os.Symlink(checkout+"/clientsdk/js", dir+"/node_modules/@rollcall/client"))
+		if checkout != root { // the release's client needs the package ws
+			check(t, os.Symlink(root+"/clientsdk/js/node_modules", checkout+"/clientsdk/js/node_modules"))
+		}
 
 		writeFile(t, dir, "package.json", `{"type": "module"}`)
 		writeFile(t, dir, "app.js", readApp(t, "app.js"))
