@@ -3,7 +3,6 @@ package clientsdk
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
@@ -230,37 +229,6 @@ func TestLinkThatBreaksDuringTheWaitCancelsTheLeaveAtOnce(t *testing.T) {
 		pass(time.Millisecond)
 		if seq := b.lease("web-1").seq; seq < 2 {
 			t.Errorf("the cluster has seq %d, want one that the link has not carried", seq)
-		}
-	})
-}
-
-func TestSessionOfAnOlderNodeRenewsWithoutTheWait(t *testing.T) {
-	inSession(t, func(t *testing.T, b *bench, s *sessions) {
-		var lines syncBuffer
-		b.logTo(slog.New(slog.NewTextHandler(&lines, nil)))
-		s.with(func() { s.older = true })
-		states := new(journal[Status])
-		l := b.register(t, func(r *Registration) { r.OnState = states.add })
-		pass(time.Minute)
-		frames := s.heard(wire.OpHeartbeat)
-		if got := b.asked(s); !got[0] || slices.Contains(got[1:], true) {
-			t.Errorf("heartbeats that let the node wait: %v", got)
-		}
-		if again := frames[1]; !again.at.Equal(frames[0].at) || !strings.Contains(again.text, `"seq":1}`) {
-			t.Errorf("%+v follows %+v", again, frames[0])
-		}
-		if got := statesOf(states.all()); !slices.Equal(got, []State{Connecting, Connected}) || lines.String() != "" {
-			t.Errorf("states %v, log %q", got, lines.String())
-		}
-		if q := b.client.Quality(); q.Failures+l.Quality().Failures != 0 || q.Samples != len(frames) || b.overHTTP() != 0 || s.last().node != "n1" {
-			t.Errorf("%+v, %d requests over HTTP, session at %s", q, b.overHTTP(), s.last().node)
-		}
-
-		s.with(func() { s.older = false })
-		_ = s.last().ws.NetConn().Close()
-		pass(testTTL)
-		if got := b.asked(s); !got[len(got)-1] {
-			t.Error("heartbeats do not wait after an upgrade")
 		}
 	})
 }

@@ -291,19 +291,15 @@ func (c *Client) ReleaseFailed(ctx context.Context, id string, epoch uint64, rea
 	return c.release(ctx, releaseCall(id, epoch), epoch, &reason)
 }
 
-// release sends a releaseCall, with the reason of a failure unless that is nil. A node of an
-// older version refuses the failure, and then gets the plain call.
-func (c *Client) release(ctx context.Context, plain transport.Call, epoch uint64, failure *string) (*wire.Certificate, error) {
+// release sends a releaseCall, with the reason of a failure unless that is nil.
+func (c *Client) release(ctx context.Context, k transport.Call, epoch uint64, failure *string) (*wire.Certificate, error) {
 	if failure != nil {
-		k, reason := plain, wire.FitReason(*failure)
+		reason := wire.FitReason(*failure)
 		quoted, _ := json.Marshal(reason) // every string can be encoded
-		k.Query = url.Values{"epoch": plain.Query["epoch"], "failed": {"true"}, "reason": {reason}}
+		k.Query = url.Values{"epoch": k.Query["epoch"], "failed": {"true"}, "reason": {reason}}
 		k.Fields = fmt.Appendf(nil, `{"epoch":%d,"failed":true,"reason":%s}`, epoch, quoted)
-		if certificate, err := callJSON[wire.Certificate](ctx, c, k, nil); !IsInvalid(err) {
-			return certificate, err
-		}
 	}
-	return callJSON[wire.Certificate](ctx, c, plain, nil)
+	return callJSON[wire.Certificate](ctx, c, k, nil)
 }
 
 func releaseCall(id string, epoch uint64) transport.Call {

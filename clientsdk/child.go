@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -243,8 +242,6 @@ type family struct {
 	epoch  uint64      // of the parent, under which the children are being registered
 	batch  *childBatch // the request whose outcome is unknown; nil if there is none
 	halved int         // how often the size of batches is halved, to find a child that gets them refused
-	// olderNodeAt is the last epoch under which a node refused wire.Registration.Continues.
-	olderNodeAt uint64
 
 	mu      sync.Mutex        // guards the fields below, and those of the children
 	kept    map[string]*Child // by id: the granted children without a TTL
@@ -436,7 +433,7 @@ func (f *family) nextBatch() *childBatch {
 		reg := wire.NamedRegistration{ID: c.id, Registration: c.reg.toWire()}
 		if c.epoch == 0 {
 			reg.Choice = c.choice.toWire(f.parent.client.clock)
-		} else if f.olderNodeAt != f.epoch {
+		} else {
 			reg.Continues = c.epoch
 		}
 		encoded, _ := json.Marshal(reg) // never fails
@@ -521,13 +518,6 @@ func (f *family) register(ctx context.Context, b *childBatch) error {
 // handleFailure handles the failure of a whole batch. If one child may be the cause, smaller
 // and smaller batches find it.
 func (f *family) handleFailure(b *childBatch, err error) error {
-	if p, _ := errors.AsType[*wire.Problem](err); IsInvalid(err) && strings.HasSuffix(p.Field, ".continues") && f.olderNodeAt != f.epoch {
-		f.olderNodeAt = f.epoch
-		for i := range b.body.Leases {
-			b.body.Leases[i].Continues = 0
-		}
-		return nil // the batch is sent again
-	}
 	code := CodeOf(err)
 	byChild := code == wire.CodeInvalidRequest || code == wire.CodeTooLarge || code == wire.CodeForbidden
 	final := transport.IsDefinite(err) && code != wire.CodeUnauthenticated && lostBy(err, "", 0) == nil

@@ -27,19 +27,17 @@ type cluster struct {
 	keys     map[string]*modelLease // by id and Idempotency-Key
 	ended    map[uint64]*wire.Certificate
 	revision uint64
-	terse    bool          // answers to batches of heartbeats do not contain current seqs
 	skew     time.Duration // how far the cluster's time is ahead of the client's
 
-	wait  time.Duration // for which the nodes delay a heartbeat that allows it
-	hasty bool          // the nodes are too old to delay a batch
+	wait time.Duration // for which the nodes delay a heartbeat that allows it
 
-	expiresIn time.Duration // what each read says of the messages that are sent from now on
+	expiresIn      time.Duration // what each read says of the messages that are sent from now on
+	dropsPageBytes bool          // a proxy removes wire.HeaderPageBytes from requests
 
 	onEnd    func(*wire.Certificate)
 	mail     map[string]*modelMailbox
 	sent     chan struct{} // closed and replaced when a mailbox has changed
 	attempts uint32        // nacks after which a message becomes a dead letter; 0 means modelAttempts
-	old      bool          // the nodes run a version that neither says when a mailbox was restarted from nothing nor bounds pages by bytes
 	refusing bool          // acks and nacks that name messages are refused
 	nodes    map[string]*modelNode
 	hits     []hit
@@ -162,7 +160,7 @@ func (c *cluster) afterWait(a answer, background bool, wait time.Duration) answe
 		}
 		a.body = body
 	case wire.HeartbeatsResult:
-		if background && !c.hasty {
+		if background {
 			body.WaitedMS = max(wait.Milliseconds(), 1)
 		}
 		a.body = body
@@ -363,7 +361,7 @@ func (c *cluster) heartbeats(body []byte) answer {
 		switch a := c.heartbeat(c.idOf(epoch), single); b := a.body.(type) {
 		case *wire.Problem:
 			rejected := wire.RejectedBeat{Epoch: epoch, Seq: seq, Code: b.Code}
-			if b.CurrentSeq != nil && !c.terse {
+			if b.CurrentSeq != nil {
 				rejected.CurrentSeq = *b.CurrentSeq
 			}
 			result.Rejected = append(result.Rejected, rejected)

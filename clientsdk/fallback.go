@@ -80,7 +80,7 @@ func (s *leaseRenewal) pauseBatches(d time.Duration, why any) bool {
 }
 
 // noteBatchResult gets the result of each try of a batch, also a late one.
-func (s *leaseRenewal) noteBatchResult(reply transport.Reply, err error) {
+func (s *leaseRenewal) noteBatchResult(err error) {
 	if CodeOf(err) == wire.CodeNoLeader {
 		s.noLeader.Store(true)
 	}
@@ -91,10 +91,6 @@ func (s *leaseRenewal) noteBatchResult(reply transport.Reply, err error) {
 	batches := &s.client.renewer.batches
 	if s.beganPause.Swap(false) { // the batch was only slow
 		batches.cancelPause()
-	}
-	if reply.IgnoredBackground { // single heartbeats would share their commits
-		s.pauseBatches(maxBatchPause, "an older node commits each batch at once")
-		return
 	}
 	batches.noteSuccess()
 }

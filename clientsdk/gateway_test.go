@@ -170,46 +170,44 @@ func TestGatewayTellsWhoIsGone(t *testing.T) {
 
 // Beat renews the lease at once, whatever seq the gateway begins with: an old one after
 // another gateway has used the epoch, the last one, or a higher one after the cluster was
-// restored. This holds for nodes that report the current seq and for those that do not.
+// restored.
 func TestGatewayFindsTheSeq(t *testing.T) {
-	for _, terse := range []bool{false, true} {
-		for name, seq := range map[string]uint64{"of the grant": 0, "old": 40, "the last but one": 698, "the last": 699, "far ahead": 5_000_000} {
-			t.Run(fmt.Sprintf("%s, terse %v", name, terse), func(t *testing.T) {
-				bubble(t, func(t *testing.T, b *bench) {
-					results := new(journal[[]BeatResult])
-					g := crew(t, b, 3, GatewayConfig{OnResults: results.add})
-					b.with(func(c *cluster) { c.terse, c.leases["d1"].seq = terse, 700 })
-					pass(testTTL / 2)
-					if err := g.Track("d1", b.lease("d1").epoch, seq); err != nil {
-						t.Fatal(err)
+	for name, seq := range map[string]uint64{"of the grant": 0, "old": 40, "the last but one": 698, "the last": 699, "far ahead": 5_000_000} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *bench) {
+				results := new(journal[[]BeatResult])
+				g := crew(t, b, 3, GatewayConfig{OnResults: results.add})
+				b.with(func(c *cluster) { c.leases["d1"].seq = 700 })
+				pass(testTTL / 2)
+				if err := g.Track("d1", b.lease("d1").epoch, seq); err != nil {
+					t.Fatal(err)
+				}
+				b.forgetHits()
+				for range 3 {
+					for i := range 3 {
+						_ = g.Beat(fmt.Sprintf("d%d", i))
 					}
-					b.forgetHits()
-					for range 3 {
-						for i := range 3 {
-							_ = g.Beat(fmt.Sprintf("d%d", i))
-						}
-						began := time.Now()
-						pass(testTTL / 3)
-						for i := range 3 {
-							id := fmt.Sprintf("d%d", i)
-							if l := b.lease(id); !l.live || l.deadline.Before(began.Add(testTTL)) {
-								t.Errorf("%s was heard and is not renewed: %+v", id, l)
-							}
+					began := time.Now()
+					pass(testTTL / 3)
+					for i := range 3 {
+						id := fmt.Sprintf("d%d", i)
+						if l := b.lease(id); !l.live || l.deadline.Before(began.Add(testTTL)) {
+							t.Errorf("%s was heard and is not renewed: %+v", id, l)
 						}
 					}
-					for _, round := range results.all() {
-						for _, r := range round {
-							if !r.Acknowledged() {
-								t.Errorf("%+v", r)
-							}
+				}
+				for _, round := range results.all() {
+					for _, r := range round {
+						if !r.Acknowledged() {
+							t.Errorf("%+v", r)
 						}
 					}
-					if n := len(b.record("POST")); n > 4 && !terse {
-						t.Errorf("%d requests for three rounds", n)
-					}
-				})
+				}
+				if n := len(b.record("POST")); n > 4 {
+					t.Errorf("%d requests for three rounds", n)
+				}
 			})
-		}
+		})
 	}
 }
 

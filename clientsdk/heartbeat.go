@@ -20,9 +20,8 @@ import (
 const beatSize = 16 // bytes of a heartbeat in a batch: epoch and seq, big-endian
 
 // maxRounds is how often the heartbeats of a batch are sent again with a higher seq,
-// because theirs was used before. If the node reports the current seq, one more round is
-// enough. Nodes of older versions do not, so the increase is doubled each time until it is
-// large enough.
+// because theirs was used before. The node reports the current seq, so many rounds are needed
+// only while another process keeps renewing the same epoch.
 const maxRounds = 24
 
 // errSeqUsed is the error of a heartbeat that the cluster calls a duplicate although no
@@ -41,7 +40,6 @@ type beat struct {
 	revision uint64            // of the response
 
 	nextSeq     uint64            // with which it must be sent again, because its seq was used before; else 0
-	increase    uint64            // by how much the seq was last increased, because the cluster's is higher
 	seqUnusedAt bootclock.Instant // a time at which nobody had used the seq yet; zero if none is known
 }
 
@@ -237,9 +235,6 @@ func readBatch(beats []beat, answer *wire.HeartbeatsResult, first, sent bootcloc
 		b.base, b.revision = sent, answer.Revision
 
 		switch {
-		case no.Code == wire.CodeStaleSequence && no.CurrentSeq == 0:
-			b.increase = max(1, 2*b.increase)
-			b.nextSeq = b.Seq + b.increase + 1
 		case no.Code == wire.CodeStaleSequence, no.Code == wire.CodeInvalidRequest: // the seq was too far ahead
 			b.nextSeq = no.CurrentSeq + 1
 		case isRefused || answer.Duplicates == 0:

@@ -101,7 +101,7 @@ const (
 	// pageTime is how long a page may occupy the link, or an eighth of the TTL if that is shorter. A
 	// heartbeat's response waits behind the page, and is overdue after a sixth of the TTL.
 	pageTime = 1250 * time.Millisecond
-	// guessedMessageSize bounds the first page of an older node, which counts only messages. A link
+	// guessedMessageSize bounds the first page behind a proxy that drops wire.HeaderPageBytes. A link
 	// that carries a request and its response within lanRoundTrip needs no such bound.
 	guessedMessageSize = 1 << 10
 	lanRoundTrip       = 10 * time.Millisecond
@@ -311,7 +311,7 @@ func (b *inbox) requestPage(ctx context.Context, query MessagesQuery) (*wire.Mes
 // checkRevision asks the cluster whether it has reached the revision of the last settled
 // message. If it has not, the cluster was restarted from nothing, so no node will ever
 // reach that revision, and offsets may begin at 1 again. Then the inbox reads from the
-// oldest message. Newer nodes report this themselves, with MessagesPage.Restarted.
+// oldest message.
 func (b *inbox) checkRevision(ctx context.Context, revision uint64) {
 	var origin Origin
 	if _, err := b.client.Mailbox(ctx, b.id, Linearizable, From(&origin)); err != nil || origin.Revision >= revision {
@@ -614,8 +614,8 @@ func (b *inbox) requestReread(offset uint64) {
 type settleFunc func(ctx context.Context, epoch uint64, some []handledMessage) (revision uint64, err error)
 
 // refusalTries is how often nodes may refuse to settle messages before the inbox gives up,
-// so that they are handled again. Another node may accept them, because it runs another
-// version.
+// so that they are handled again. Another node may accept them, because the settings of
+// nodes can differ.
 const refusalTries = 5
 
 // retrySettling repeats settle until a node gives a final answer. If the epoch has ended,

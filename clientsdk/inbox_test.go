@@ -679,36 +679,30 @@ func TestAHandlerMayLeave(t *testing.T) {
 // TestInboxOfAClusterThatBeganAnew: the inbox reads from the first message, although its
 // offset and revision come from the earlier cluster.
 func TestInboxOfAClusterThatBeganAnew(t *testing.T) {
-	for _, old := range []bool{false, true} {
-		bubble(t, func(t *testing.T, b *bench) { beganAnew(t, b, old) })
-	}
-}
-
-func beganAnew(t *testing.T, b *bench, old bool) {
-	t.Helper()
-	b.with(func(c *cluster) { c.old = old })
-	l := b.register(t, nil)
-	bodies := new(journal[string])
-	stop, ended := b.open(t, l, InboxConfig{}, func(_ context.Context, m Received) error {
-		bodies.add(string(m.Body))
-		return nil
+	bubble(t, func(t *testing.T, b *bench) {
+		l := b.register(t, nil)
+		bodies := new(journal[string])
+		stop, ended := b.open(t, l, InboxConfig{}, func(_ context.Context, m Received) error {
+			bodies.add(string(m.Body))
+			return nil
+		})
+		b.post(t, 20)
+		pass(time.Minute)
+		b.with(func(c *cluster) {
+			fresh := newCluster()
+			c.leases, c.keys, c.ended, c.mail, c.revision = fresh.leases, fresh.keys, fresh.ended, fresh.mail, 1
+			c.put("web-1", `{"id":"x","body":"first"}`)
+		})
+		pass(2 * time.Minute)
+		b.with(func(c *cluster) { c.put("web-1", `{"id":"y","body":"second"}`) })
+		pass(time.Minute)
+		if list := bodies.all(); len(list) != 22 || !slices.Equal(list[20:], []string{`"first"`, `"second"`}) {
+			t.Errorf("handled %v", list)
+		}
+		b.wantStates(t, map[string]int{"acked": 2})
+		stop()
+		<-ended
 	})
-	b.post(t, 20)
-	pass(time.Minute)
-	b.with(func(c *cluster) {
-		fresh := newCluster()
-		c.leases, c.keys, c.ended, c.mail, c.revision = fresh.leases, fresh.keys, fresh.ended, fresh.mail, 1
-		c.put("web-1", `{"id":"x","body":"first"}`)
-	})
-	pass(2 * time.Minute)
-	b.with(func(c *cluster) { c.put("web-1", `{"id":"y","body":"second"}`) })
-	pass(time.Minute)
-	if list := bodies.all(); len(list) != 22 || !slices.Equal(list[20:], []string{`"first"`, `"second"`}) {
-		t.Errorf("handled %v", list)
-	}
-	b.wantStates(t, map[string]int{"acked": 2})
-	stop()
-	<-ended
 }
 
 // TestInboxLeavesANodeThatHangs: the inbox must not wait until its request at that node

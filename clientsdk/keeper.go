@@ -48,7 +48,7 @@ type keeper struct {
 	request  *grantRequest   // the registration that has no answer yet; nil if there is none
 	grantCtx context.Context // context for registrations: after keepLease has ended, they may still be answered
 
-	continues     uint64 // the epoch that the next registration names; 0 if an older node has refused that
+	continues     uint64 // the epoch that the next registration names
 	seq           uint64 // the last seq that was sent in this epoch
 	level         Level  // of the lease's quality after the last try
 	losses        int    // how often in a row the id was lost to another process
@@ -453,9 +453,6 @@ func (k *keeper) takeGrant(g *wire.Grant, sent bootclock.Instant) {
 func (k *keeper) handleRefusal(ctx context.Context, err error) (again bool, _ error) {
 	gone := lostBy(err, k.lease.ID(), 0)
 	switch p, _ := errors.AsType[*wire.Problem](err); {
-	case k.continues != 0 && IsInvalid(err) && p.Field == "continues":
-		k.continues = 0
-		return true, nil
 	case gone != nil && p.Field == "parent":
 		k.dropRequest()
 		return false, err

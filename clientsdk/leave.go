@@ -56,8 +56,7 @@ func (l *Lease) Leave(ctx context.Context) (*wire.Certificate, error) {
 }
 
 // LeaveFailed is [Lease.Leave] for a holder that has failed. The end record then counts as a
-// death, and has the reason. Any text is accepted: see [wire.FitReason]. A cluster that cannot
-// record failures yet ends the lease as Leave does.
+// death, and has the reason. Any text is accepted: see [wire.FitReason].
 func (l *Lease) LeaveFailed(ctx context.Context, reason string) (*wire.Certificate, error) {
 	l.failure.Store(&reason)
 	return l.Leave(ctx)

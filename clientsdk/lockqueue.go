@@ -19,7 +19,6 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/internal/lib/notify"
-	"github.com/rollcall/rollcall/internal/subcode"
 )
 
 // hostname tells people, in a contender's id, which machine it runs on.
@@ -54,12 +53,8 @@ func (c *Client) acquire(ctx, parent context.Context, r lockRequest) (*Lock, err
 	if c.lostLock(r.name) != nil && !errors.Is(err, ErrLockNotReleased) {
 		err = fmt.Errorf("%w (%w)", err, ErrLockNotReleased)
 	}
-	switch p, _ := errors.AsType[*wire.Problem](err); {
-	case p == nil:
-	case p.Reason == wire.ReasonLocked:
+	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Reason == wire.ReasonLocked {
 		return nil, fmt.Errorf("%w: %w", ErrLocked, err)
-	case p.Field == "lock" && subcode.Of(p) == wire.SubcodeUnknownField:
-		err = fmt.Errorf("the node runs a release without locks, so upgrade the cluster (%w)", err)
 	}
 	return nil, fmt.Errorf("acquire lock %.100s: %w", r.name, err)
 }

@@ -30,7 +30,7 @@ type Message struct {
 	Binary []byte        // the content instead of Body, unless it is nil
 	TTL    time.Duration // how long the message can wait to be read, counted from the call of Send: 1 ms to 30 days, 0 means 24 h
 	// Strict holds the later messages of the mailbox back until this one is acknowledged, expired or a
-	// dead letter. It needs rules level 5, and tickets cannot set it.
+	// dead letter. Tickets cannot set it.
 	Strict bool
 }
 

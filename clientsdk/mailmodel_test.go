@@ -107,7 +107,7 @@ func (c *cluster) readMail(box *modelMailbox, id, op string, req *http.Request) 
 func (c *cluster) page(box *modelMailbox, req *http.Request) (answer, time.Duration) {
 	after, _ := strconv.ParseUint(req.URL.Query().Get("after"), 10, 64)
 	limit, _ := strconv.Atoi(req.URL.Query().Get("limit"))
-	restarted := after > uint64(len(box.messages)) && !c.old
+	restarted := after > uint64(len(box.messages))
 	if restarted {
 		after = 0
 	}
@@ -116,7 +116,7 @@ func (c *cluster) page(box *modelMailbox, req *http.Request) (answer, time.Durat
 		page.Gap = box.gap
 	}
 	space, err := strconv.Atoi(req.Header.Get(wire.HeaderPageBytes))
-	bounded := err == nil && !c.old
+	bounded := err == nil && !c.dropsPageBytes
 	again := time.Hour
 	for _, m := range box.in("pending") {
 		due := time.Until(m.due)
@@ -168,7 +168,7 @@ func (c *cluster) writeMail(box *modelMailbox, id, op string, body []byte) answe
 		return c.over(id, ask.Epoch)
 	}
 	if len(ask.Reason) > wire.MaxReason || strings.ContainsFunc(ask.Reason, unicode.IsControl) {
-		return problem(400, wire.CodeInvalidRequest) // as nodes of earlier versions do
+		return problem(400, wire.CodeInvalidRequest)
 	}
 	if c.refusing {
 		return problem(400, wire.CodeInvalidRequest)

@@ -94,7 +94,7 @@ func (q *quietNodes) wantOpened(t *testing.T, want int) {
 }
 
 func TestWaitersLeaveAFrozenNodeWithinFiveSeconds(t *testing.T) {
-	for kind, wait := range map[string]func(context.Context, *Client){"watch": watchQuietly, "older node": watchQuietly, "poll": pollQuietly} {
+	for kind, wait := range map[string]func(context.Context, *Client){"watch": watchQuietly, "watch without keepalives": watchQuietly, "poll": pollQuietly} {
 		for at := 201 * time.Millisecond; at < 17*time.Second; at += 700 * time.Millisecond {
 			q := &quietNodes{keepalives: kind == "watch", latency: 200 * time.Millisecond}
 			q.run(t, fmt.Sprint(kind, " ", at), endpoints, wait, func(t *testing.T) {

@@ -89,7 +89,7 @@ func watchView[T any](ctx context.Context, c *Client, q WatchQuery, view string,
 		var event T
 		switch {
 		case change.Type == wire.EventSnapshot:
-			failure = fmt.Errorf("the node does not know the view %q: upgrade the cluster", view)
+			failure = fmt.Errorf("the node sent leases instead of the view %q", view)
 		case change.data == nil:
 			return true // an event of a newer node
 		default:

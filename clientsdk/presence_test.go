@@ -69,8 +69,8 @@ func TestViewsFailOnANodeThatIgnoresThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &scriptedWatch{streams: []string{"event: snapshot\ndata: {}\n\n"}}
 		for _, err := range s.dial(t).WatchCount(t.Context(), "lobby") {
-			if err == nil || !strings.Contains(err.Error(), "upgrade the cluster") {
-				t.Errorf("error %v", err)
+			if err == nil || !strings.Contains(err.Error(), `leases instead of the view "count"`) {
+				t.Errorf("got %v, want an error that names the view", err)
 			}
 		}
 	})

@@ -312,7 +312,7 @@ func (s *leaseRenewal) receive(results []beat, reply transport.Reply, err error)
 	}
 
 	if !s.single {
-		s.noteBatchResult(reply, err)
+		s.noteBatchResult(err)
 	}
 
 	for i := range results {

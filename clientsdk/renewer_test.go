@@ -311,26 +311,6 @@ func TestBatchesAreRenewedEarlyBesideMessages(t *testing.T) {
 	})
 }
 
-func TestLeasesAreRenewedSinglyAtANodeWhoseBatchesShareNoCommit(t *testing.T) {
-	overBoth(t, func(t *testing.T, b *bench, s *sessions) {
-		if b.with(func(c *cluster) { c.hasty = true }); s != nil {
-			s.with(func() { s.older = true })
-		}
-		b.wantValid(t, b.registerMany(t, 20, nil), 8*testTTL)
-
-		want := 1
-		if s != nil {
-			want++ // the node has refused the members of the first frame
-			if first := s.heard(wire.OpHeartbeat); len(first) == 0 || !strings.Contains(first[0].text, "background") {
-				t.Error("the first single heartbeat does not let the node wait")
-			}
-		}
-		if batches, _ := b.renewals(s); batches != want || b.client.Quality().Failures > 0 {
-			t.Errorf("%d batches were sent, want %d; %+v", batches, want, b.client.Quality())
-		}
-	})
-}
-
 // batchFilter is a proxy that mistreats batches.
 type batchFilter struct {
 	*cluster
@@ -354,7 +334,7 @@ func TestLeasesAreRenewedSinglyAfterAFailedBatch(t *testing.T) {
 		respond func(*http.Request) (*http.Response, error)
 		batches int32 // at most; growing pauses leave four of 24 rounds, in which one or two batches are tried twice
 	}{
-		"older node":   {respond: with(problem(403, wire.CodeForbidden)), batches: 1},
+		"forbidden":    {respond: with(problem(403, wire.CodeForbidden)), batches: 1},
 		"rate limit":   {respond: with(problem(429, wire.CodeRateLimited)), batches: 1},
 		"no route":     {respond: with(answer{404, "not found"}), batches: 1},
 		"bad gateway":  {respond: with(answer{502, "bad gateway"}), batches: 16},

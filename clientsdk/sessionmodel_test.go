@@ -36,7 +36,6 @@ type sessions struct {
 	deaf   bool // receives frames and does not answer them
 	closed bool // refuses connections
 	noPush bool
-	older  bool          // refuses the field background
 	lag    time.Duration // delay of each answer
 }
 
@@ -234,8 +233,6 @@ func (l *modelLine) read() {
 		l.s.with(func() { l.s.frames = append(l.s.frames, frameHit{l.node, h.Op, string(text), time.Now()}) })
 		switch wait := l.s.cluster.waitOf(h.Background); {
 		case l.s.flag(&l.s.deaf):
-		case h.Background && l.s.flag(&l.s.older):
-			l.out <- frameBack(h.RID, answer{400, &wire.Problem{Code: wire.CodeInvalidRequest, Field: "background"}})
 		case wait > 0:
 			time.AfterFunc(wait, func() { l.serve(&h, text) })
 		default:

@@ -82,20 +82,24 @@ func withDefaultTTL(r *Registration) { r.TTL = 0 }
 func TestBacklogCrossesAThinLinkOnce(t *testing.T) {
 	const size, envelope = 1100, 150
 	for name, c := range map[string]struct {
-		session, old bool
-		kbits, n     int
-		handling     time.Duration
-		slack        float64
+		session        bool
+		dropsPageBytes bool
+		kbits, n       int
+		handling       time.Duration
+		slack          float64
 	}{
 		"HTTP":                  {kbits: 64, n: 400, slack: 1.3},
-		"HTTP, older node":      {old: true, kbits: 64, n: 400, slack: 1.3},
+		"HTTP, header dropped":  {dropsPageBytes: true, kbits: 64, n: 400, slack: 1.3},
 		"HTTP, 16 kbit/s":       {kbits: 16, n: 100, slack: 2},
 		"session":               {session: true, kbits: 64, n: 400, slack: 1.3},
 		"session, slow handler": {session: true, kbits: 64, n: 400, handling: 400 * time.Millisecond, slack: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			overThinLink(t, c.session, c.kbits, func(t *testing.T, b *bench, link *thinLink) {
-				b.with(func(cluster *cluster) { cluster.old, cluster.expiresIn = c.old, time.Hour })
+				b.with(func(cluster *cluster) {
+					cluster.dropsPageBytes = c.dropsPageBytes
+					cluster.expiresIn = time.Hour
+				})
 				b.fill(c.n, size)
 				l := b.register(t, withDefaultTTL)
 				pass(500 * time.Millisecond) // the first pushes come before the inbox

@@ -222,15 +222,6 @@ func (s *leaseSet) list() []wire.Lease {
 	return s.sorted
 }
 
-// wasDraining reports whether the set has this lease as draining. The set may be nil.
-func (s *leaseSet) wasDraining(l *wire.Lease) bool {
-	if s == nil {
-		return false
-	}
-	old := s.byID[l.ID]
-	return old != nil && old.Epoch == l.Epoch && isDraining(old)
-}
-
 // lostAll reports whether s has none left of the leases, or of the ready instances, that the
 // set before it had. A first set, whose before is nil, counts if it is empty or if all its
 // leases with a port are unusable.
@@ -322,7 +313,7 @@ func (w *viewWatch) apply(ctx context.Context, c *Change) {
 	case c.Type == wire.EventBookmark:
 		v.refresh(set, w.watcher.reported)
 	default:
-		// Older nodes send no bookmarks between events, so the time of the event has to do.
+		// A stream that lags gets no bookmarks, so the time of the event has to do.
 		v.refresh(set, w.watcher.ageOf(c.At))
 		v.applyEvent(set, c)
 	}
@@ -343,7 +334,7 @@ func (v *View) applyEvent(set *leaseSet, c *Change) {
 	var lease *wire.Lease
 	switch {
 	case c.Lease != nil && !c.LeavesFilter:
-		lease = v.admit(*c.Lease, c.Type)
+		lease = v.admit(*c.Lease)
 	case c.Certificate == nil && !c.LeavesFilter:
 		return // an event of a newer node
 	}
@@ -357,8 +348,8 @@ func (v *View) applyEvent(set *leaseSet, c *Change) {
 }
 
 // admit returns the lease as the view keeps it, or nil if it fails the conditions that a watch
-// cannot check. The caller holds v.mu.
-func (v *View) admit(l wire.Lease, event string) *wire.Lease {
+// cannot check.
+func (v *View) admit(l wire.Lease) *wire.Lease {
 	if v.query.State != "" && l.State != v.query.State {
 		return nil
 	}
@@ -369,9 +360,6 @@ func (v *View) admit(l wire.Lease, event string) *wire.Lease {
 		if got, ok := l.Meta[key]; !ok || got != want {
 			return nil
 		}
-	}
-	if l.State == stateHeld && (event == stateDraining || v.followed().wasDraining(&l)) {
-		l.WasDraining = true // nodes of the first release do not say so
 	}
 	return &l
 }
@@ -386,7 +374,7 @@ func (w *viewWatch) applySnapshot(ctx context.Context, c *Change) {
 	}
 	set := w.partial
 	for i := range c.Leases {
-		set.update(c.Leases[i].ID, v.admit(c.Leases[i], c.Type))
+		set.update(c.Leases[i].ID, v.admit(c.Leases[i]))
 	}
 	if c.More {
 		return

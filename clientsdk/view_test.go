@@ -104,6 +104,12 @@ func instance(id, state string) wire.Lease {
 
 func alive(id string) wire.Lease { return instance(id, "alive") }
 
+func heldWhileDraining(id string) wire.Lease {
+	l := instance(id, "held")
+	l.WasDraining = true
+	return l
+}
+
 func mustView(t *testing.T, c *Client, q Query) *View {
 	t.Helper()
 	v, err := c.StartView(q)
@@ -160,9 +166,9 @@ func TestViewFollowsEvents(t *testing.T) {
 		v := mustView(t, c, Query{})
 		n.snapshot(false, alive("a"), alive("b"), instance("c", "held"))
 		n.event("draining", instance("a", "draining"))
-		n.event("held", instance("a", "held"))
+		n.event("held", heldWhileDraining("a"))
 		n.event("held", instance("b", "held"))
-		n.event("draining", instance("c", "held"))
+		n.event("draining", heldWhileDraining("c"))
 		n.send("unknown", wire.Event{Revision: 5, ID: "b"})
 		wantList(t, v, "a- b c-")
 		n.revision++

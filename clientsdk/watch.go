@@ -297,8 +297,7 @@ func (w *watcher) deliverChanges(node *transport.Node, f *transport.EventStream,
 			w.reported = dataAge{w.client.clock.Now(), stalenessOf(got.Data)}
 			switch {
 			case w.reported.staleness > transport.MaxStaleness:
-				// Nodes of older versions report no staleness, and send bookmarks even if they have lost
-				// contact with the cluster.
+				// A node that has lost contact with the cluster still sends bookmarks as keepalives.
 				node.CheckIfQuiet(transport.CheckEvery)
 			case w.keepalive == "": // the frequent bookmarks of a View must not keep clearing the failures of other requests
 				node.NoteOutcome(time.Now(), nil, nil)

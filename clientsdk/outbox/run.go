@@ -13,7 +13,6 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
-	"github.com/rollcall/rollcall/internal/subcode"
 	"go.etcd.io/bbolt"
 )
 
@@ -334,11 +333,11 @@ func isRefusal(err error) bool {
 	case wire.CodeTooLarge:
 		return true
 	case wire.CodeInvalidRequest:
-		cutOff := subcode.Of(p) == wire.SubcodeIncompleteBody
-		repeatedKey := subcode.Of(p) == wire.SubcodeRepeatedKey // Field is a key inside the body
+		cutOff := p.Subcode == wire.SubcodeIncompleteBody
+		repeatedKey := p.Subcode == wire.SubcodeRepeatedKey // Field is a key inside the body
 		return p.Reason == "" && !cutOff && (repeatedKey || p.Field == "" || slices.Contains(messageFields, p.Field))
 	case wire.CodeForbidden:
-		return subcode.Of(p) == wire.SubcodeForeignSender
+		return p.Subcode == wire.SubcodeForeignSender
 	}
 	return false
 }

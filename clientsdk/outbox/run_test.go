@@ -175,13 +175,10 @@ func TestWhatCountsAsATry(t *testing.T) {
 		counts bool
 	}{
 		{errBad, false, true},
-		{wire.NewProblem(wire.CodeForbidden, `token a is bound to the ids b: use another token for a message from "c"`), false, true},
 		{&wire.Problem{Status: 403, Code: wire.CodeForbidden, Subcode: wire.SubcodeForeignSender}, false, true},
-		{&wire.Problem{Status: 403, Code: wire.CodeForbidden, Subcode: wire.SubcodeBoundToIDs, Detail: "for a message from c"}, false, false},
+		{&wire.Problem{Status: 403, Code: wire.CodeForbidden, Subcode: wire.SubcodeBoundToIDs}, false, false},
 		{&wire.Problem{Status: 400, Code: wire.CodeInvalidRequest, Field: "a", Subcode: wire.SubcodeRepeatedKey}, false, true},
-		{&wire.Problem{Status: 400, Code: wire.CodeInvalidRequest, Field: "a", Detail: `"a" is there twice`}, false, true},
 		{&wire.Problem{Status: 400, Code: wire.CodeInvalidRequest, Field: "body", Subcode: wire.SubcodeIncompleteBody}, false, false},
-		{&wire.Problem{Status: 400, Code: wire.CodeInvalidRequest, Field: "body", Detail: "the body could not be read to its end"}, false, false},
 		{wire.NewProblem(wire.CodeForbidden, ""), false, false},
 		{&wire.Problem{Status: 403, Code: "blocked_by_proxy"}, false, false},
 		{&clientsdk.StatusError{Status: 403}, false, false},

@@ -400,8 +400,8 @@ const (
 // holds a connection, and three quarters of the connections stay free for other requests.
 func (c *Config) backgroundConns() int {
 	switch t, _ := c.Transport.(*http.Transport); {
-	case runtime.GOOS == "js": // the CORS policy of older nodes does not allow the header
-		return 0
+	case runtime.GOOS == "js": // a browser opens about six connections to a host
+		return 1
 	case t != nil && t.MaxConnsPerHost > 0:
 		return min(t.MaxConnsPerHost/4, 1)
 	case c.Transport != nil: // by default, package http keeps two idle connections to a host
@@ -448,11 +448,4 @@ func (k *Call) waited(body []byte) time.Duration {
 		return 0
 	}
 	return max(time.Duration(renewed.WaitedMS)*time.Millisecond, 0)
-}
-
-// refusesNewerMember reports whether err comes from a node that is too old to know
-// requestHeader.Background or RTTMS.
-func refusesNewerMember(err error) bool {
-	p, ok := errors.AsType[*wire.Problem](err)
-	return ok && p.Code == wire.CodeInvalidRequest && (p.Field == "background" || p.Field == "rtt_ms")
 }

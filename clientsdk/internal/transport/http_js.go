@@ -6,8 +6,6 @@ import (
 	"net/http"
 	"strings"
 	"syscall/js"
-
-	"github.com/rollcall/rollcall/api/wire"
 )
 
 // browserTransport returns a transport that uses the Fetch API. It returns nil under Node.js,
@@ -25,17 +23,6 @@ type fetchTransport struct {
 }
 
 func (t *fetchTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	res, err := t.send(req)
-	if err != nil && req.Context().Err() == nil && req.Header.Get(wire.HeaderKeepalive) != "" {
-		// Older nodes do not allow this header, and a browser does not say why it refused a request.
-		req = req.Clone(req.Context())
-		req.Header.Del(wire.HeaderKeepalive)
-		return t.send(req)
-	}
-	return res, err
-}
-
-func (t *fetchTransport) send(req *http.Request) (*http.Response, error) {
 	ctx := req.Context()
 	req = req.Clone(ctx)
 	req.Header.Del("User-Agent")                 // a node's CORS response does not allow it

@@ -370,7 +370,7 @@ func (n *Node) runChecks() {
 // checkTimeout returns how long a node has to respond to a check or a ping.
 func (c *Client) checkTimeout() time.Duration { return max(checkLimit, 2*c.Meter.P95()) }
 
-// askHealth sends the smallest read that there is. Nodes of all versions state in the
+// askHealth sends the smallest read that there is. Nodes state in the
 // answer how old their data may be, even if they refuse the read. An error means that the
 // node does not work.
 func (n *Node) askHealth(ctx context.Context) (http.Header, error) {

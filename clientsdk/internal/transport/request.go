@@ -195,8 +195,6 @@ type Reply struct {
 	Body   []byte
 	Sent   bootclock.Instant // just before the request was sent
 	RTT    time.Duration     // without the wait of a background call
-
-	IgnoredBackground bool // the node was allowed to delay the call, and reports no wait
 }
 
 // try sends a call to the node, once. The error is a *wire.Problem, a *StatusError,
@@ -232,7 +230,7 @@ func (n *Node) try(ctx context.Context, k Call) (r Reply, err error) {
 // record sets the round trip of a try that has ended, and notes what the try has shown about the node.
 func (n *Node) record(k *Call, r *Reply, err error) {
 	waited := k.waited(r.Body)
-	r.RTT, r.IgnoredBackground = max(time.Since(r.Sent.At)-waited, 0), r.IgnoredBackground || k.Background > 0 && waited == 0
+	r.RTT = max(time.Since(r.Sent.At)-waited, 0)
 	if err != nil || !k.Query.Has(ParamWait) {
 		n.client.Meter.AddTry(r.RTT, IsFailure(err)) // the time that a long poll waited is not a round trip
 	}
@@ -395,7 +393,7 @@ func (n *Node) limitTry(ctx context.Context, k *Call) (context.Context, *progres
 
 // limitPage asks the node for a page of the size that the reader wants.
 func (p *progress) limitPage(header http.Header) {
-	if p != nil && p.bulk != nil && p.bulk.PageBytes > 0 && runtime.GOOS != "js" { // the CORS policy of older nodes does not allow it
+	if p != nil && p.bulk != nil && p.bulk.PageBytes > 0 {
 		header.Set(wire.HeaderPageBytes, strconv.Itoa(p.bulk.PageBytes))
 	}
 }

@@ -221,10 +221,6 @@ func (l *Link) leave(endpoints *Rotation, busy bool) {
 func (l *Link) try(ctx context.Context, k Call) (Reply, error) {
 	c, n := l.client, l.Node
 	c.session.listener.Sending(k.Op)
-	_, isOlder := l.opsWithoutBackground.Load(k.Op)
-	if isOlder {
-		k.Background, k.RTTMS = 0, 0
-	}
 	defer k.takeBackground(l.delayed)()
 	check := n.checkAfter(slowAfter + k.Background)
 	defer check.Stop()
@@ -236,7 +232,7 @@ func (l *Link) try(ctx context.Context, k Call) (Reply, error) {
 
 	bounded, cancel := context.WithTimeout(ctx, c.limitOf(k))
 	defer cancel()
-	r := Reply{from: n, Link: l, Sent: c.Clock.Now(), IgnoredBackground: isOlder}
+	r := Reply{from: n, Link: l, Sent: c.Clock.Now()}
 	answer, err := l.sendRequest(bounded, r.Sent, func(rid uint64) []byte { return c.frameOf(k, rid) })
 	switch r.Body = answer.frame; {
 	case ctx.Err() != nil && err != nil:
@@ -249,12 +245,6 @@ func (l *Link) try(ctx context.Context, k Call) (Reply, error) {
 	}
 	slot.release(err)
 
-	if (k.Background > 0 || k.RTTMS > 0) && refusesNewerMember(err) {
-		l.opsWithoutBackground.Store(k.Op, true)
-		check.Stop()
-		k.place = nil // a place serves one wait
-		return l.try(ctx, k)
-	}
 	n.record(&k, &r, err)
 	return r, err
 }

@@ -51,9 +51,8 @@ type Link struct {
 	incoming  incoming
 	Receiving atomic.Bool // a frame has begun to arrive and is not dispatched yet
 
-	gate                 *gate     // keeps the node reading, so that it sees a renewal at once
-	delayed              Semaphore // limits the heartbeats that the node may delay
-	opsWithoutBackground sync.Map  // the ops for which the node has refused a newer member; see refusesNewerMember
+	gate    *gate     // keeps the node reading, so that it sees a renewal at once
+	delayed Semaphore // limits the heartbeats that the node may delay
 
 	rid   atomic.Uint64 // of the last request
 	waits sync.Map      // by rid, a chan linkAnswer of capacity 1 for each caller

@@ -40,7 +40,7 @@ type EventStream struct {
 	body    io.ReadCloser
 	reader  transfer.Reader // reads body
 	events  *sse.Reader
-	unwatch func() // ends the monitoring for watchRead; nil until the first keepalive, because older nodes send none
+	unwatch func() // ends the monitoring for watchRead; nil until the first keepalive, because a proxy may drop the header that asks for them
 
 	lineBegan time.Time // when the line that is arriving began to; zero between lines
 
