@@ -11,7 +11,6 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/subcode"
 )
 
 // statusWithin is how long an agent waits for the cluster to name its leader or peers.
@@ -53,7 +52,7 @@ func (a *Agent) relay(ctx context.Context, r *request) error {
 	}
 
 	refusedCatalogWrite := res.Status == http.StatusForbidden && strings.HasPrefix(path.Path, "/v1/catalog/")
-	if refusedCatalogWrite && subcode.OfRelay(res) != wire.SubcodeBoundToServices {
+	if refusedCatalogWrite && res.Subcode != wire.SubcodeBoundToServices {
 		return refuse(res.Status, "Permission denied: writes under /v1/catalog need an agent whose token was created with --id '*'. "+
 			"Register under /v1/agent instead, or send the request to the Consul port of a server")
 	}

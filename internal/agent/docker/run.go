@@ -123,7 +123,7 @@ func (w *Watcher) end(r *run, name string, labels map[string]string, v verdict) 
 
 	r.Starting, r.Exit = false, v.exit
 	id := last.Service.ID
-	if v.failure != "" { // the check is for servers that do not know Failure
+	if v.failure != "" { // a server may grant a lease only to end it, and the check keeps traffic from that lease
 		w.putLast(r, catalog.Record{Service: last.Service, Checks: []catalog.Check{healthCheck(id, catalog.Critical, v.failure)}, Failure: v.failure})
 	} else {
 		w.putLast(r, catalog.Record{Service: last.Service.WithExit(v.exit), Checks: drainChecks(id, "The container has exited with 0")})

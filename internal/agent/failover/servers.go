@@ -169,12 +169,12 @@ func (s *Servers) check(ctx context.Context, suspected bool) (found bool) {
 		_, notIP := netip.ParseAddr(r.from.url.Hostname())
 		// An address may pass to another cluster by chance; a name does so because an operator wants it.
 		same := r.ClusterID == s.known.ClusterID || r.from.own && (notIP != nil || len(s.known.Servers) == 0)
-		unable := r.from.own && (code == wire.CodeNotFound || code == wire.CodeRateLimited || code == wire.CodeOverloaded) // old or busy
+		busy := r.from.own && (code == wire.CodeRateLimited || code == wire.CodeOverloaded)
 		switch {
-		case r.err == nil && same, unable && s.standIn == nil:
+		case r.err == nil && same, busy && s.standIn == nil:
 			s.use(r, suspected)
 			return true
-		case r.err == nil && r.from.own, unable:
+		case r.err == nil && r.from.own, busy:
 			foreign = &r
 		case code == wire.CodeTooStale || code == wire.CodeNoLeader || code == wire.CodeRateLimited || code == wire.CodeOverloaded:
 			clusterLives = true

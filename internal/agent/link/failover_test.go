@@ -233,28 +233,24 @@ func TestAgentForgetsTheServersWhenItsAddressesChange(t *testing.T) {
 	})
 }
 
-func TestAgentLearnsNothingBehindAProxyOrFromOldServers(t *testing.T) {
+func TestAgentLearnsNothingBehindAProxy(t *testing.T) {
 	inCluster(t, 3, config.Config{}, func(t *testing.T, c *cluster) {
+		const proxy = "10.0.5.5"
+		var d detours
 		sleep(10 * time.Second)
-		for _, addr := range []string{"10.0.5.5", c.hosts[0]} {
-			var d detours
-			d.to.Store("10.0.5.5", c.hosts[0])
-			a := c.newAgent("m"+addr, "web")
-			if addr == c.hosts[0] {
-				a.intercept(refuse(wire.CodeNotFound, isCheck))
+		d.to.Store(proxy, c.hosts[0])
+		a := d.connect(c.newAgent("a", "web"), proxy).awaitReady(time.Second)
+		sleep(time.Minute)
+
+		d.to.Store(proxy, "")
+		c.peers.Reset(a.host, c.hosts[0])
+		sleep(time.Minute)
+		d.dialed.Range(func(host, _ any) bool {
+			if host != proxy {
+				t.Errorf("the agent dials %s, want only the proxy", host)
 			}
-			d.connect(a, addr).awaitReady(time.Second)
-			sleep(time.Minute)
-			d.to.Store(addr, "")
-			c.peers.Reset(a.host, c.hosts[0])
-			sleep(time.Minute)
-			d.dialed.Range(func(host, _ any) bool {
-				if host != addr {
-					t.Errorf("with --addr %s, the agent dials %s", addr, host)
-				}
-				return true
-			})
-		}
+			return true
+		})
 	})
 }
 

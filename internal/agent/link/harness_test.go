@@ -27,6 +27,7 @@ import (
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer/peertest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
+	"github.com/rollcall/rollcall/registry"
 )
 
 const testTTL = 6 * time.Second
@@ -71,7 +72,7 @@ func inCluster(t *testing.T, size int, cfg config.Config, f func(t *testing.T, c
 		c.admin = c.client("10.0.9.9", nil)
 		eventually(t, time.Minute, "the cluster takes agents", func() bool {
 			state, err := c.admin.Cluster(t.Context())
-			return err == nil && state.RulesLevel >= 3
+			return err == nil && state.RulesLevel >= registry.MinServingRules
 		})
 		f(t, c)
 	})

@@ -21,7 +21,6 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/hostname"
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 	"github.com/rollcall/rollcall/internal/lib/notify"
-	"github.com/rollcall/rollcall/internal/subcode"
 )
 
 // Config configures a Link.
@@ -144,7 +143,7 @@ func (l *Link) withdraw(ctx context.Context, epoch uint64) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(leaveLimit, l.config.TTL/2))
 	defer cancel()
 	err := newReplica(l.config, l.log, epoch).send(ctx, []change{{key: catalog.NodeKey(l.config.Node)}})
-	if err != nil && reasonOf(err) == nil { // a cluster that refuses this keeps no dead nodes
+	if err != nil {
 		l.log.warn("the agent cannot remove its node, which stays in the catalog as critical", "", err)
 	}
 }
@@ -157,8 +156,6 @@ func (l *Link) checkCluster(ctx context.Context) error {
 		switch {
 		case err != nil && (isPermanent(err) || ctx.Err() != nil):
 			return err
-		case isUpgrading(err):
-			l.log.warn("the cluster is too old for agents; waiting until all of its nodes are upgraded", "", err)
 		case err != nil:
 			l.log.warn("the agent cannot reach the cluster; retrying", "", err)
 		case !strings.EqualFold(c.Datacenter, l.config.Datacenter):
@@ -177,16 +174,14 @@ func (l *Link) checkCluster(ctx context.Context) error {
 // isPermanent tells whether the agent's settings have to change before the request can succeed.
 func isPermanent(err error) bool {
 	if p, ok := errors.AsType[*wire.Problem](err); ok {
-		return p.Status/100 == 4 && !p.Retryable && !hasEnded(err) && !isUpgrading(err)
+		return p.Status/100 == 4 && !p.Retryable && !hasEnded(err) && !servesNoAgents(err)
 	}
 	var untrusted *tls.CertificateVerificationError
 	return errors.As(err, &untrusted) || errors.Is(err, clientsdk.ErrNotHTTPS)
 }
 
-// isUpgrading tells whether a node is too old for agents, or the cluster has not yet raised its rules level.
-func isUpgrading(err error) bool {
-	return clientsdk.CodeOf(err) == wire.CodeNotFound || subcode.Of(err) == wire.SubcodeRulesLevel
-}
+// servesNoAgents tells whether a node has refused a request because its own Consul settings are invalid.
+func servesNoAgents(err error) bool { return clientsdk.CodeOf(err) == wire.CodeNotFound }
 
 // hasEnded tells whether a request was refused because the machine lease has ended.
 func hasEnded(err error) bool {

@@ -233,34 +233,18 @@ func TestRestartWithAnotherTTL(t *testing.T) {
 	})
 }
 
-func TestAgentWaitsForTheEndOfAnUpgrade(t *testing.T) {
+func TestAgentWaitsForANodeThatServesNoAgents(t *testing.T) {
 	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.newAgent("a", "web")
 		a.intercept(refuse(wire.CodeNotFound, anyRequest))
 		a.start()
 		sleep(2 * testTTL)
-		a.intercept(func(r request) error {
-			if r.isCopy() {
-				return wire.NewProblem(wire.CodeInvalidRequest, "records needs rules level 3")
-			}
-			return nil
-		})
+
+		a.intercept(refuse(wire.CodeNotFound, request.isCopy))
 		sleep(2 * testTTL)
-		a.intercept(func(r request) error {
-			if !r.isCopy() {
-				return nil
-			}
-			reworded := wire.NewProblem(wire.CodeInvalidRequest, "other words")
-			reworded.Subcode = wire.SubcodeRulesLevel
-			return reworded
-		})
-		sleep(2 * testTTL)
-		a.intercept(refuse(wire.CodeNotFound, request.isCopy)) // a node of the old version
-		sleep(2 * testTTL)
+
 		a.intercept(nil)
-		if a.awaitReady(testTTL); !strings.Contains(a.logged(), "too old") || !strings.Contains(a.logged(), "rules level 3") {
-			t.Error("the log does not say why the agent waits")
-		}
+		a.awaitReady(testTTL)
 	})
 }
 

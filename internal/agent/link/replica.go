@@ -252,9 +252,7 @@ func reasonOf(err error) error {
 	case wire.CodeQuotaExceeded:
 		return catalog.ErrFull
 	case wire.CodeInvalidRequest, wire.CodeTooLarge, wire.CodeIDTaken:
-		if !isUpgrading(err) {
-			return catalog.ErrInvalid
-		}
+		return catalog.ErrInvalid
 	}
 	return nil
 }

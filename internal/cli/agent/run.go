@@ -44,7 +44,7 @@ func (o *options) runWithLog(cmd *cobra.Command) error {
 	o.Logger.Info("starting the rollcall agent", "version", o.Version)
 	if err := o.runAgent(cmd.Context()); err != nil {
 		code := command.ReportError(stderr, err)
-		if code == exit.NotAlive { // the 404 of a cluster that has no routes for agents
+		if code == exit.NotAlive { // a 404 is a failure of the agent, not the result of a query
 			code = exit.Failed
 		}
 		return &exit.Error{Code: code}
