@@ -1,6 +1,7 @@
 package access
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -16,7 +17,6 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/thing"
-	"github.com/rollcall/rollcall/internal/subcode"
 )
 
 func newPingKeyCmd() *cobra.Command {
@@ -94,7 +94,12 @@ func newPingKeyRevokeCmd() *cobra.Command {
 
 // explainKeyPermission adds why a refusal about ping keys names ticket keys.
 func explainKeyPermission(err error) error {
-	switch subcode.Of(err) {
+	p, ok := errors.AsType[*wire.Problem](err)
+	if !ok {
+		return err
+	}
+
+	switch p.Subcode {
 	case wire.SubcodeMissingPermission, wire.SubcodeBoundToIDs, wire.SubcodeBoundToServices:
 		return fmt.Errorf("%w (ticket-key:admin also covers ping keys)", err)
 	default:

@@ -88,7 +88,6 @@ func TestSilencesOfTheClusterApply(t *testing.T) {
 			return wire.Silence{NS: wire.DefaultNS, Match: wire.MatchAny, Name: name, Until: clusterTime() + 600_000}
 		}
 		w.incidents, w.silences = []wire.Incident{died("db", 0, "db-1")}, []wire.Silence{silence("db")}
-		w.knowsNoPlans = true
 		w.startMachine("n1", "web")
 		w.start()
 		w.locked(func() { w.silences = []wire.Silence{w.silences[0], silence("n1")} })
@@ -103,7 +102,7 @@ func TestSilencesOfTheClusterApply(t *testing.T) {
 func TestPlannedSilencesOfTheClusterBeginOnTime(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
 		from := wire.Time(time.Now().Truncate(time.Hour).Add(time.Hour).UnixMilli())
-		w.incidents, w.silences = []wire.Incident{}, []wire.Silence{
+		w.silences = []wire.Silence{
 			{NS: wire.DefaultNS, Match: wire.MatchAny, Name: "web", From: from, Until: from + 600_000, Schedule: "0,10 * * * *", ForMS: 600_000},
 		}
 		w.register("web-1", "web-2")

@@ -161,22 +161,20 @@ func (f follower) readSnapshot(ctx context.Context, l *listing) error {
 	return ctx.Err()
 }
 
-// readIncidents adds what the cluster itself knows. Older nodes know nothing of it.
+// readIncidents adds what the cluster itself knows.
 func (f follower) readIncidents(ctx context.Context, l *listing, adopt bool) {
 	body, err := f.listSilences(ctx)
 	if l.silences = body.Silences; err == nil && adopt {
 		l.open, err = f.listIncidents(ctx, url.Values{"state": {wire.IncidentsOpen}})
 	}
-	if err != nil && !clientsdk.IsNotFound(err) && ctx.Err() == nil {
+	if err != nil && ctx.Err() == nil {
 		f.logf("starts without the cluster's incidents and silences: %v", err)
 	}
 }
 
-// listSilences includes the planned ones, so that they begin on time. An older node refuses to list them.
+// listSilences includes the planned ones, so that they begin on time.
 func (n *Notifier) listSilences(ctx context.Context) (body wire.Silences, err error) {
-	if err = n.Get(ctx, wire.PathSilences, url.Values{"planned": {"true"}}, &body); clientsdk.IsInvalid(err) {
-		err = n.Get(ctx, wire.PathSilences, nil, &body)
-	}
+	err = n.Get(ctx, wire.PathSilences, url.Values{"planned": {"true"}}, &body)
 	return body, err
 }
 
@@ -213,7 +211,7 @@ func (n *Notifier) probeCluster(ctx context.Context, since wire.Time, results ch
 			for i := range p.ended {
 				since = max(since, p.ended[i].EndedAt+1)
 			}
-			if clientsdk.IsNotFound(err) || clientsdk.IsDenied(err) {
+			if clientsdk.IsDenied(err) {
 				skip = refusedRounds
 			}
 		}

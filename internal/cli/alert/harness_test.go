@@ -37,15 +37,13 @@ type world struct {
 	mu sync.Mutex // protects all that follows
 
 	live      map[string]wire.Lease
-	events    []wire.Event    // the revision of each is its index plus 1
-	compacted uint64          // the events up to this revision are gone
-	outage    error           // the cluster is unreachable
-	refusal   error           // the cluster ends watches with it
-	buffered  bool            // watches deliver nothing, but probes succeed
-	incidents []wire.Incident // nil for a cluster that has no such route
+	events    []wire.Event // the revision of each is its index plus 1
+	compacted uint64       // the events up to this revision are gone
+	outage    error        // the cluster is unreachable
+	refusal   error        // the cluster ends watches with it
+	buffered  bool         // watches deliver nothing, but probes succeed
+	incidents []wire.Incident
 	silences  []wire.Silence
-
-	knowsNoPlans bool
 
 	file    []byte
 	diskErr error
@@ -93,16 +91,10 @@ func (w *world) save(s State) (err error) {
 }
 
 // get serves the cluster's incidents, one to a page, and its silences.
-func (w *world) get(_ context.Context, path string, query url.Values, body any) (err error) {
+func (w *world) get(_ context.Context, path string, query url.Values, body any) error {
 	w.locked(func() {
-		if w.incidents == nil {
-			err = wire.NewProblem(wire.CodeNotFound, path)
-		} else if silences, ok := body.(*wire.Silences); ok && path == wire.PathSilences {
-			if w.knowsNoPlans && query.Has("planned") {
-				err = wire.NewProblem(wire.CodeInvalidRequest, "planned")
-			} else {
-				silences.Silences = w.silences
-			}
+		if silences, ok := body.(*wire.Silences); ok && path == wire.PathSilences {
+			silences.Silences = w.silences
 		} else if page, ok := body.(*wire.Incidents); ok && path == wire.PathIncidents {
 			since, _ := time.Parse(time.RFC3339, query.Get("since"))
 			offset, _ := strconv.Atoi(query.Get("offset"))
@@ -112,7 +104,7 @@ func (w *world) get(_ context.Context, path string, query url.Values, body any) 
 			page.Total, page.Incidents = len(list), list[offset:min(offset+1, len(list))]
 		}
 	})
-	return err
+	return nil
 }
 
 func (w *world) start() {

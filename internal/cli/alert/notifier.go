@@ -1,6 +1,5 @@
 // Package alert is the notifier of rollcall watch --format. It runs the rules of package incident on the
-// events of a watch, so it works with every version of the cluster and with every filter, and has package
-// notify deliver the results.
+// events of a watch, so it works with every filter, and has package notify deliver the results.
 package alert
 
 import (

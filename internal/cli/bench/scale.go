@@ -47,11 +47,6 @@ var unitCosts = []unitCost{
 	{"connections", 20_000, "", "sessions, or watches, that a node takes at most"},
 }
 
-// unusedCosts are names that --cost accepts and ignores, so that scripts written for
-// the first release keep working.
-const unusedCosts = " forward_beat forward_bytes apply_grant apply_end entry_leader entry_follower entry_replayed event connect" +
-	" load_lease entry_bytes renewal_packed conn_memory kept_events log_between failover "
-
 // Properties of a node. beatsPerEntry repeats the default of collector.Config.MaxBatchBeats, and the
 // sizes of the log repeat the bounds of raftstore's snapshot threshold.
 const (
@@ -87,7 +82,7 @@ func newScaleCmd() *cobra.Command {
 		Example: "  rollcall bench scale --leases 5e6 --edges 9 --way session\n  rollcall bench scale --cost http_beat=20 --sync 1.5",
 		Args:    command.RequireArgs(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := p.setCosts(cmd.ErrOrStderr(), overrides); err != nil {
+			if err := p.setCosts(overrides); err != nil {
 				return err
 			}
 			if err := p.checkFlags(); err != nil {
@@ -126,7 +121,7 @@ func describeCosts() string {
 }
 
 // setCosts fills p.costs from unitCosts and from the values of --cost.
-func (p *scalePlan) setCosts(warnings io.Writer, overrides []string) error {
+func (p *scalePlan) setCosts(overrides []string) error {
 	for _, c := range unitCosts {
 		p.costs[c.name] = c.value
 	}
@@ -136,15 +131,10 @@ func (p *scalePlan) setCosts(warnings io.Writer, overrides []string) error {
 		if err != nil || !(v > 0) || v > 1e12 {
 			return exit.Usagef("--cost %q: want NAME=VALUE with a value above 0", text)
 		}
-		_, known := p.costs[name]
-		switch {
-		case known:
-			p.costs[name] = v
-		case name != "" && strings.Contains(unusedCosts, " "+name+" "):
-			fmt.Fprintf(warnings, "rollcall: --cost %s changes nothing\n", name)
-		default:
+		if _, known := p.costs[name]; !known {
 			return exit.Usagef("--cost %q: no unit cost has that name; --help lists them", text)
 		}
+		p.costs[name] = v
 	}
 	return nil
 }

@@ -2,7 +2,6 @@ package bench
 
 import (
 	"fmt"
-	"io"
 	"strings"
 	"testing"
 )
@@ -14,7 +13,7 @@ func defaultPlan(t *testing.T, costs ...string) *scalePlan {
 		leases: 1e6, period: 10, perConnection: 100, services: 1000, watchers: 2000, churn: 200, cores: 8, gbit: 10,
 		syncMS: 0.25, diskMB: 400, ramG: 64, headroom: 0.7, way: "http", voters: 3, groups: 1, costs: make(map[string]float64),
 	}
-	if err := p.setCosts(io.Discard, costs); err != nil {
+	if err := p.setCosts(costs); err != nil {
 		t.Fatal(err)
 	}
 	return p
@@ -48,11 +47,6 @@ func TestEveryUnitCostChangesTheResult(t *testing.T) {
 	for _, c := range unitCosts {
 		if worked(fmt.Sprintf("%s=%v", c.name, 2*c.value)) == before {
 			t.Errorf("%s changes nothing", c.name)
-		}
-	}
-	for name := range strings.FieldsSeq(unusedCosts) {
-		if worked(name+"=1") != before {
-			t.Errorf("%s changes something", name)
 		}
 	}
 }

@@ -20,7 +20,6 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/apipath"
-	"github.com/rollcall/rollcall/internal/subcode"
 )
 
 // Client is the SDK's client with the requests that several commands make.
@@ -43,28 +42,15 @@ type Request struct {
 	Body   any // sent as JSON unless nil
 }
 
-// aliasTries lets a balancer take each of five nodes in turn. During an upgrade only some know the aliases.
-const aliasTries = 5
-
 // Call returns the body and the header of the response. If a proxy refuses a path that has an alias, it tries that.
-// The path itself comes first, because more releases know it.
 func (r *Client) Call(ctx context.Context, q Request) ([]byte, http.Header, error) {
 	method, alias := cmp.Or(q.Method, http.MethodGet), apipath.Alias(q.Path)
 	body, header, err := r.Do(ctx, method, q.Path, q.Query, q.Body, nil)
 	if _, fromProxy := errors.AsType[*clientsdk.StatusError](err); !fromProxy || clientsdk.IsRetryable(err) || alias == "" {
 		return body, header, err
 	}
-
-	for range aliasTries {
-		if body, header, err := r.Do(ctx, method, alias, q.Query, q.Body, nil); !isUnknownPath(err) {
-			return body, header, err
-		}
-	}
-	return body, header, err // a caller would take the nodes' 404 for an unknown thing
+	return r.Do(ctx, method, alias, q.Query, q.Body, nil)
 }
-
-// isUnknownPath tells a node that lacks a route from one that lacks the requested thing. Both have the same code.
-func isUnknownPath(err error) bool { return subcode.Of(err) == wire.SubcodeUnknownPath }
 
 // StaleAfter is the age from which an answer gets a warning. A follower that
 // reaches the leader is a fraction of a second behind.

@@ -30,7 +30,7 @@ func ShowsHints(cmd *cobra.Command) bool {
 }
 
 // Hint prints the lines that find returns on standard error. It calls find only if the command shows hints.
-// find returns none if a request fails, as it does with an older node.
+// find returns none if a request fails.
 func Hint(cmd *cobra.Command, find func(ctx context.Context) []string) {
 	if !ShowsHints(cmd) {
 		return
@@ -61,7 +61,7 @@ func JoinSome(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// ListThings returns all things that a query selects. Older nodes lack the route.
+// ListThings returns all things that a query selects.
 func (r *Client) ListThings(ctx context.Context, query url.Values) (things []wire.Thing, _ error) {
 	query = maps.Clone(query)
 	query.Set("limit", strconv.Itoa(wire.MaxLimit))

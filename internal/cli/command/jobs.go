@@ -8,7 +8,7 @@ import (
 )
 
 // JobOf returns the job of a pinged lease. It returns the zero value for nil and for other leases, and if
-// the job cannot be read, as from an older node.
+// the job cannot be read.
 func (r *Client) JobOf(ctx context.Context, l *wire.Lease) wire.Job {
 	if l == nil || !l.Pinged && (l.Certificate == nil || !l.Certificate.Pinged) {
 		return wire.Job{}

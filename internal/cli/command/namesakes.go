@@ -27,7 +27,7 @@ func DidYouMean(found []string) string {
 }
 
 // Namesakes describes the things with a name in all namespaces that the token covers, and reports whether one is
-// in ns. Without kinds, all kinds count. It returns none if the request fails, as it does with an older node.
+// in ns. Without kinds, all kinds count. It returns none if the request fails.
 func (r *Client) Namesakes(ctx context.Context, ns, name string, kinds ...string) (found []string, inNS bool) {
 	query := url.Values{"ns": {ns}, "name": {name}, "everywhere": {"true"}}
 	SetUnlessEmpty(query, "kind", strings.Join(kinds, ","))

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -15,7 +16,6 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/apipath"
-	"github.com/rollcall/rollcall/internal/subcode"
 )
 
 // maxRefusal is how much of a response with the status 403 is examined, in bytes.
@@ -115,7 +115,7 @@ func (t namespaceTransport) RoundTrip(req *http.Request) (*http.Response, error)
 	if res.StatusCode < http.StatusBadRequest {
 		t.noteSuccess(authorization, namespaced && req.Method != http.MethodGet)
 	}
-	if res.StatusCode != http.StatusForbidden || !t.adopt(subcode.BoundNamespaces(peekProblem(res)), authorization) {
+	if res.StatusCode != http.StatusForbidden || !t.adopt(boundNamespaces(peekProblem(res)), authorization) {
 		return res, nil
 	}
 
@@ -215,7 +215,7 @@ func (c *Connection) RunInNamespace(run func(ns string, wrap func(http.RoundTrip
 		return namespaceTransport{namespaceChoice: c.choice, next: next}
 	}
 
-	if err := run(c.NS, wrap); subcode.BoundNamespaces(err) == nil || c.Namespace() == c.NS {
+	if err := run(c.NS, wrap); boundNamespaces(err) == nil || c.Namespace() == c.NS {
 		return err
 	}
 	return run(c.Namespace(), wrap)
@@ -232,7 +232,7 @@ func (c *Connection) KeepNamespace(cmd *cobra.Command, locks func() bool) {
 
 		c.choice = nil
 		err := run(cmd, args)
-		if len(subcode.BoundNamespaces(err)) == 1 {
+		if len(boundNamespaces(err)) == 1 {
 			err = fmt.Errorf("%w%s; all contenders must name the same namespace, so the token does not choose it", err, adviseNamespace(err))
 		}
 		return err
@@ -241,8 +241,17 @@ func (c *Connection) KeepNamespace(cmd *cobra.Command, locks func() bool) {
 
 // adviseNamespace continues the refusal of a namespace with the flag that helps, unless it has that already.
 func adviseNamespace(err error) string {
-	if namespaces := subcode.BoundNamespaces(err); namespaces != nil && !strings.Contains(err.Error(), "--ns") {
+	if namespaces := boundNamespaces(err); namespaces != nil && !strings.Contains(err.Error(), "--ns") {
 		return ", or name a namespace of this token with --ns " + namespaces[0]
 	}
 	return ""
+}
+
+// boundNamespaces returns the namespaces of the token if err refuses another one, and otherwise nil.
+func boundNamespaces(err error) []string {
+	p, ok := errors.AsType[*wire.Problem](err)
+	if !ok || p.Subcode != wire.SubcodeBoundToNamespaces || p.Namespaces == "" {
+		return nil
+	}
+	return strings.Split(p.Namespaces, ",")
 }

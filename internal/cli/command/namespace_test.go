@@ -27,7 +27,7 @@ func (n *boundNode) RoundTrip(req *http.Request) (*http.Response, error) {
 	w, token := httptest.NewRecorder(), req.Header.Get("Authorization")
 	if token != "all" && req.URL.Path != wire.PathAccess && token != req.URL.Query().Get("ns") {
 		w.WriteHeader(http.StatusForbidden)
-		_ = json.NewEncoder(w).Encode(wire.NewProblem(wire.CodeForbidden, "token a is bound to the namespaces "+token+`: use another token for "default"`))
+		_ = json.NewEncoder(w).Encode(wire.Problem{Code: wire.CodeForbidden, Subcode: wire.SubcodeBoundToNamespaces, Namespaces: token})
 	}
 	return w.Result(), nil
 }
@@ -40,7 +40,7 @@ func TestNamespaceChoice(t *testing.T) {
 			[]string{"shop /v1/alive", "shop /v1/locks?q=a%20b", "shop /v1/access"},
 			[]string{"/v1/alive x", "/v1/alive?ns=shop x", "/v1/locks?ns=shop&q=a%20b x", "/v1/access x"},
 		},
-		"several namespaces give no choice": {[]string{"bank,%20shop /v1/alive"}, []string{"/v1/alive x"}},
+		"several namespaces give no choice": {[]string{"bank,shop /v1/alive"}, []string{"/v1/alive x"}},
 		"another namespace stays":           {[]string{"shop /v1/alive?ns=bank"}, []string{"/v1/alive?ns=bank x"}},
 		"a new token moves no work":         {[]string{"all /v1/alive", "shop /v1/alive"}, []string{"/v1/alive x", "/v1/alive x"}},
 		"a command moves once": {
@@ -54,7 +54,7 @@ func TestNamespaceChoice(t *testing.T) {
 			for _, call := range c.calls {
 				token, target, _ := strings.Cut(call, " ")
 				req, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://node"+target, strings.NewReader("x"))
-				req.Header.Set("Authorization", strings.ReplaceAll(token, "%20", " "))
+				req.Header.Set("Authorization", token)
 
 				res, err := transport.RoundTrip(req)
 				if err != nil {

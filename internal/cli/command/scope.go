@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 )
 
 // maxHintNamespaces is how many namespaces a hint examines. Nodes list those in trouble first.
@@ -62,10 +61,6 @@ func describeBinding(namespaces []string) []string {
 func (r *Client) otherNamespaces(ctx context.Context, ns string, kinds []string) (others []string) {
 	query := url.Values{"things": {"true"}, "limit": {strconv.Itoa(maxHintNamespaces)}}
 	list, _, err := RequestJSON[wire.Namespaces](ctx, r, Request{Path: wire.PathNamespaces, Query: query})
-	if clientsdk.CodeOf(err) == wire.CodeInvalidRequest { // an older node counts only leases
-		query.Del("things")
-		list, _, err = RequestJSON[wire.Namespaces](ctx, r, Request{Path: wire.PathNamespaces, Query: query})
-	}
 	if err != nil {
 		return nil
 	}
@@ -85,7 +80,7 @@ func (r *Client) otherNamespaces(ctx context.Context, ns string, kinds []string)
 // countThings reports whether a namespace has things of these kinds, and how many of them need attention.
 func countThings(n wire.NamespaceHealth, kinds []string) (used bool, trouble int) {
 	if n.Kinds == nil {
-		return n.Counts != wire.Counts{}, 0
+		return false, 0
 	}
 
 	for _, k := range *n.Kinds {

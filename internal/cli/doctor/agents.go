@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
@@ -50,7 +49,7 @@ func (c *doctorCommand) queryAgents(ctx context.Context, e *examination) error {
 	}
 	defer r.Close()
 	namespaces := []string{c.Namespace()}
-	// An old node or a proxy may refuse this route.
+	// A proxy may refuse this route.
 	if all, _, err := command.RequestJSON[wire.Namespaces](ctx, r, command.Request{Path: wire.PathNamespaces, Query: url.Values{"limit": {strconv.Itoa(maxAgentNamespaces)}}}); err == nil {
 		for _, n := range all.Namespaces {
 			if n.NS != c.Namespace() {
@@ -66,9 +65,7 @@ func (c *doctorCommand) queryAgents(ctx context.Context, e *examination) error {
 				return fmt.Errorf("doctor examines only the first %d", maxAgents)
 			}
 			page, _, err := command.RequestJSON[wire.AlivePage](ctx, r, command.Request{Path: wire.PathAlive, Query: query})
-			if clientsdk.CodeOf(err) == wire.CodeNotFound { // an endpoint without the route serves no agents
-				return nil
-			} else if err != nil {
+			if err != nil {
 				return err
 			}
 			for _, l := range page.Alive {

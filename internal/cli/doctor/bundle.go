@@ -222,11 +222,8 @@ func fetchJSON[T any](ctx context.Context, r *command.Client, path string) (*T, 
 
 // explainMissing adds advice to the error of a request.
 func explainMissing(err error) error {
-	switch {
-	case clientsdk.IsDenied(err):
+	if clientsdk.IsDenied(err) {
 		return fmt.Errorf("%w; %s", err, adviceOperatorToken)
-	case clientsdk.CodeOf(err) == wire.CodeNotFound:
-		return fmt.Errorf("%w; the node may run an older version", err)
 	}
 	return err
 }

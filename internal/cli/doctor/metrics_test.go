@@ -16,6 +16,8 @@ import (
 func serveMetrics(t *testing.T, metrics http.HandlerFunc) string {
 	fake := &clitest.FakeNode{Responses: map[string]string{
 		"GET /readyz":     "ok",
+		"GET /v1/node":    `{}`,
+		"GET /v1/alive":   `{"alive":[]}`,
 		"GET /v1/cluster": `{"cluster_id":"c1","leader":"n1","nodes":[{"id":"n1","role":"leader","gossip":"alive"}]}`,
 	}}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

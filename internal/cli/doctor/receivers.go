@@ -51,7 +51,7 @@ func readTemplateHashes(m metricFamilies) map[string]float64 {
 }
 
 // checkTemplates warns if a receiver's template file differs between nodes. It compares only the nodes
-// that report one: older releases do not, and checkReceivers finds a receiver that is missing.
+// that report one, because checkReceivers finds a receiver that is missing.
 func (e *examination) checkTemplates(c *wire.Cluster) (out []finding) {
 	versions := map[string]map[float64][]string{} // the nodes, by receiver and hash
 	for _, n := range c.Nodes {

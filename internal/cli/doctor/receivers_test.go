@@ -20,7 +20,7 @@ func TestDoctorComparesTheReceiversOfVoters(t *testing.T) {
 }
 
 func TestDoctorComparesTheTemplatesOfVoters(t *testing.T) {
-	c := &wire.Cluster{Nodes: []wire.Node{{ID: "n1", Role: "leader"}, {ID: "n2", Role: "follower"}, {ID: "old", Role: "follower"}, {ID: "e1", Role: "edge"}}}
+	c := &wire.Cluster{Nodes: []wire.Node{{ID: "n1", Role: "leader"}, {ID: "n2", Role: "follower"}, {ID: "n3", Role: "follower"}, {ID: "e1", Role: "edge"}}}
 	report := func(hash string) *endpointReport {
 		m, err := parseMetrics([]byte("# TYPE " + metricTemplateHash + " gauge\n" + metricTemplateHash + `{receiver="ops"} ` + hash + "\n"))
 		if err != nil {
@@ -29,7 +29,7 @@ func TestDoctorComparesTheTemplatesOfVoters(t *testing.T) {
 		return &endpointReport{templates: readTemplateHashes(m)}
 	}
 
-	e := &examination{nodes: map[string]*endpointReport{"n1": report("7"), "n2": report("7"), "old": {}, "e1": report("8")}}
+	e := &examination{nodes: map[string]*endpointReport{"n1": report("7"), "n2": report("7"), "n3": {}, "e1": report("8")}}
 	if found := e.checkTemplates(c); found != nil {
 		t.Error(found)
 	}

@@ -27,7 +27,7 @@ const (
 const adviceOperatorToken = "run doctor with a token of the role operator or admin that is bound to no namespace"
 
 // queryAccess asks the node what it makes of the token, and which clients are not secured
-// yet. Older nodes and some proxies do not answer that; v.access stays nil then.
+// yet. Some proxies hide that route; v.access stays nil then.
 func (v *endpointReport) queryAccess(ctx context.Context, r *command.Client) {
 	access, err := r.Access(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
 		if conn, ok := info.Conn.(*tls.Conn); ok {

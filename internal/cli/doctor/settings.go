@@ -23,7 +23,7 @@ var (
 		consul-datacenter consul-namespace consul-node consul-short-indexes`)
 )
 
-// querySettings asks a node for its settings, which it gives without secrets. Early releases lack the route.
+// querySettings asks a node for its settings, which it gives without secrets.
 func (v *endpointReport) querySettings(ctx context.Context, r *command.Client) {
 	if v.hasSecret() && !slices.Contains(v.access.Permissions, "access:unsecured") {
 		return // the refusal would show in the audit log

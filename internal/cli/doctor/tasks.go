@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
@@ -15,15 +14,14 @@ import (
 // queryTasks asks a node which of its background tasks keep failing.
 func (v *endpointReport) queryTasks(ctx context.Context, r *command.Client) {
 	info, _, err := command.RequestJSON[wire.NodeInfo](ctx, r, command.Request{Path: wire.PathNode})
-	if err == nil {
-		v.version, v.impaired = info.Version, *cmp.Or(info.Impaired, new([]wire.FailingTask))
-	}
-	switch {
-	case err == nil && info.Failing != nil:
-		v.failing = *info.Failing
-	case clientsdk.CodeOf(err) != wire.CodeNotFound: // early releases lack the route
+	if err != nil {
 		v.tasksUnknown = err
+		return
 	}
+
+	v.version = info.Version
+	v.failing = *cmp.Or(info.Failing, new([]wire.FailingTask))
+	v.impaired = *cmp.Or(info.Impaired, new([]wire.FailingTask))
 }
 
 // checkTasks fails for each background task that keeps failing on a node, or warns if the node works without it.

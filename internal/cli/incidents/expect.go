@@ -22,7 +22,6 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/internal/lib/words"
-	"github.com/rollcall/rollcall/internal/subcode"
 )
 
 // kinds are the words for what can be expected, on the command line and in a file.
@@ -168,23 +167,10 @@ func refusedItem(err error) (index int, complaint string, ok bool) {
 	return index, strings.TrimPrefix(complaint, "subject: "), true
 }
 
-// lacksLockNames reports whether a node has refused a declaration because it does not know lock_name.
-func lacksLockNames(err error) bool {
-	p, ok := errors.AsType[*wire.Problem](err)
-	return ok && subcode.Of(p) == wire.SubcodeUnknownField && strings.HasSuffix(p.Field, ".lock_name")
-}
-
 // declare sends expectations. places says where each stands in a file, if there is one.
 func (c *expectCommand) declare(cmd *cobra.Command, r *command.Client, list []wire.Expectation, places []string) error {
 	request := command.Request{Method: http.MethodPost, Path: wire.PathExpectations, Body: wire.Declaration{Expectations: list, Prune: c.prune}}
 	done, body, err := command.RequestJSON[wire.Declared](cmd.Context(), r, request)
-	if lacksLockNames(err) {
-		for i := range list { // an older node takes only the keys
-			list[i].LockName = ""
-		}
-		done, body, err = command.RequestJSON[wire.Declared](cmd.Context(), r, request)
-	}
-
 	if i, complaint, ok := refusedItem(err); ok {
 		switch {
 		case i < len(places):

@@ -98,9 +98,6 @@ func (f *forgetting) forgetOwner(ctx context.Context) error {
 	request := command.Request{Method: http.MethodDelete, Path: wire.PathOwners + "/" + url.PathEscape(f.Owner)}
 	for range maxForgetRequests {
 		step, _, err := command.RequestJSON[wire.Forgotten](ctx, f.client, request)
-		if p, ok := errors.AsType[*wire.Problem](err); ok && p.Code == wire.CodeMethodNotAllowed {
-			return fmt.Errorf("the node is too old to forget an owner: upgrade the cluster, or delete only the mail with rollcall mail delete: %w", err)
-		}
 		if err != nil {
 			return err
 		}

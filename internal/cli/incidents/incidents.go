@@ -86,7 +86,7 @@ func (c *listCommand) run(cmd *cobra.Command, r *command.Client, args []string) 
 		query.Set("state", wire.IncidentsAll)
 		what = "incidents"
 	}
-	list, err := fetchBySubject(cmd.Context(), r, query, c.limit, cmd.ErrOrStderr())
+	list, err := fetchIncidents(cmd.Context(), r, query, c.limit, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
@@ -191,9 +191,7 @@ func describeIncident(in *wire.Incident) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintln(&b, render.Printable(fmt.Sprintf(format, args...))) }
 	line("Incident %d (%s): %s.", in.ID, stateOf(in), in.Summary)
-	if in.Severity != "" { // older nodes have none
-		line("  Its severity is %s.", in.Severity)
-	}
+	line("  Its severity is %s.", in.Severity)
 	line("  It began at %s.", render.Time(in.Since))
 	if in.Outcome != "" {
 		line("  It ended at %s.", render.Time(in.EndedAt))

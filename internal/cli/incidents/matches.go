@@ -43,7 +43,7 @@ func findMatches(ctx context.Context, r *command.Client, s *wire.Silence, hints 
 		}
 	}
 
-	// The search adds tags, nodes and other forms of a machine's name. For an older node it is all there is.
+	// The search adds tags, nodes and other forms of a machine's name. If a proxy hides the things, it is all there is.
 	for _, subject := range slices.Concat(known, declared) {
 		switch {
 		case !coversSubject(s, subject), slices.ContainsFunc(things, func(t wire.Thing) bool { return standsFor(subject, &t) }):

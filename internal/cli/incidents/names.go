@@ -3,26 +3,13 @@ package incidents
 import (
 	"context"
 	"fmt"
-	"io"
 	"net/url"
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
-	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/internal/lib/thing"
 )
-
-// fetchBySubject is fetchIncidents for a query whose subject may be the name of a lock. An older node knows only its key.
-func fetchBySubject(ctx context.Context, r *command.Client, query url.Values, limit int, warnings io.Writer) (*wire.Incidents, error) {
-	list, err := fetchIncidents(ctx, r, query, limit, warnings)
-	if name := query.Get("subject"); lockname.IsFreeText(name) && (clientsdk.IsInvalid(err) || err == nil && list.Total == 0) {
-		query.Set("subject", lockname.Key(name))
-		return fetchIncidents(ctx, r, query, limit, io.Discard)
-	}
-	return list, err
-}
 
 // neverInTrouble returns words such as "ann is a person, and people have no incidents" if that is true of all things of
 // a name, or else "".

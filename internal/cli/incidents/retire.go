@@ -50,7 +50,6 @@ type retirement struct {
 	note     command.Note
 	warnings io.Writer
 	hadLease bool     // the cluster has its lease or an end record
-	stranded bool     // it is in the catalog, and the node is too old to remove it
 	lines    []string // what has been done
 }
 
@@ -82,9 +81,6 @@ func (c *retireCommand) run(cmd *cobra.Command, r *command.Client, args []string
 		if err = step(cmd.Context()); err != nil {
 			break
 		}
-	}
-	if err == nil && t.stranded {
-		err = errors.New("the machine stays in the catalog until its --keep-dead has passed, because this node removes machines only from its --consul-namespace: upgrade the nodes")
 	}
 	switch {
 	case len(t.lines) > 0:
@@ -170,10 +166,7 @@ func (t *retirement) endLease(ctx context.Context) error {
 func (t *retirement) leaveCatalog(ctx context.Context) error {
 	relay := wire.Relay{Method: http.MethodPut, Path: "/v1/agent/force-leave/" + url.PathEscape(t.Machine)}
 	res, _, err := command.RequestJSON[wire.RelayResult](ctx, t.client, command.Request{Method: http.MethodPost, Path: wire.PathCatalogRelay, Body: relay})
-	switch p, _ := errors.AsType[*wire.Problem](err); {
-	case p != nil && p.Field == "ns":
-		t.stranded, err = t.isInCatalog(ctx)
-		return err
+	switch {
 	case err != nil:
 		return err
 	case res.Status == http.StatusOK:
@@ -183,17 +176,6 @@ func (t *retirement) leaveCatalog(ctx context.Context) error {
 		return fmt.Errorf("remove %s from the Consul catalog: %s", t.Machine, strings.TrimSpace(res.Body))
 	}
 	return nil
-}
-
-func (t *retirement) isInCatalog(ctx context.Context) (found bool, _ error) {
-	_, err := command.FetchPages(ctx, t.client, wire.PathCatalog, fromLeader(), func(page *wire.Catalog) string {
-		found = slices.ContainsFunc(page.Entries, func(e wire.CatalogEntry) bool { return e.Key == catalog.NodeKey(t.Machine) && e.Record != nil })
-		if found {
-			return ""
-		}
-		return page.NextCursor
-	})
-	return found, err
 }
 
 func (t *retirement) deleteExpectations(ctx context.Context) error {
@@ -222,7 +204,7 @@ func deleteExpectation(ctx context.Context, r *command.Client, s wire.Subject) e
 func (t *retirement) endDrains(ctx context.Context) error {
 	list, err := fetch[wire.Drains](ctx, t.client, wire.PathDrains, fromLeader(), io.Discard)
 	if err != nil {
-		return unlessNotFound(err) // an older cluster keeps none
+		return err
 	}
 	for _, d := range list.Drains {
 		if t.owns(ctx, d.ID) {

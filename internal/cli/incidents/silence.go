@@ -14,13 +14,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
-	"github.com/rollcall/rollcall/internal/subcode"
 )
 
 // matchFlags are the flags that name what a silence matches.
@@ -118,25 +116,14 @@ func (c *silenceCommand) readPlan(s *wire.NewSilence) error {
 }
 
 func (c *silenceCommand) set(cmd *cobra.Command, r *command.Client, want *wire.NewSilence) error {
-	name, request := want.Name, command.Request{Method: http.MethodPost, Path: wire.PathSilences, Body: want}
-	s, body, err := command.RequestJSON[wire.Silence](cmd.Context(), r, request)
-	if want.Match == wire.MatchAny && subcode.WantsID(err) && !strings.Contains(name, "*") {
-		want.Name = lockname.Key(name) // an older node knows a lock only by its key
-		s, body, err = command.RequestJSON[wire.Silence](cmd.Context(), r, request)
-	}
-	if subcode.Of(err) == wire.SubcodeUnknownField {
-		return fmt.Errorf("the node is too old for planned silences, so nothing is silenced: upgrade it: %w", err)
-	} else if err != nil {
+	s, body, err := command.RequestJSON[wire.Silence](cmd.Context(), r, command.Request{Method: http.MethodPost, Path: wire.PathSilences, Body: want})
+	if err != nil {
 		return err
 	}
 
 	defer warnOfSpared(cmd, r, *s)
 
-	shown := *s
-	if s.Match == wire.MatchAny {
-		shown.Name = name // which may be stored as its key
-	}
-	text := "Silenced " + describeTimes(&shown) + ".\n"
+	text := "Silenced " + describeTimes(s) + ".\n"
 	switch found, note, err := findMatches(cmd.Context(), r, s, command.ShowsHints(cmd)); {
 	case err != nil:
 		defer fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: the silence is set, but what it matches is unknown: %v\n", err)
@@ -176,15 +163,13 @@ func describePlan(s *wire.Silence) string {
 	return fmt.Sprintf("--from %s --for %s", s.From.Time().Format(time.RFC3339Nano), render.Duration(s.Until.Time().Sub(s.From.Time())))
 }
 
-// fetchSilences returns the silences in force, and all with the planned ones. An older node has no others.
+// fetchSilences returns the silences in force, and all with the planned ones.
 func fetchSilences(ctx context.Context, r *command.Client, query url.Values, warnings io.Writer) (inForce, all *wire.Silences, err error) {
 	if inForce, err = fetch[wire.Silences](ctx, r, wire.PathSilences, query, warnings); err != nil {
 		return nil, nil, err
 	}
 	query.Set("planned", "true")
-	if all, err = fetch[wire.Silences](ctx, r, wire.PathSilences, query, io.Discard); clientsdk.IsInvalid(err) {
-		return inForce, inForce, nil
-	}
+	all, err = fetch[wire.Silences](ctx, r, wire.PathSilences, query, io.Discard)
 	return inForce, all, err
 }
 
@@ -247,7 +232,7 @@ func (c *silenceCommand) endEarly(cmd *cobra.Command, r *command.Client, want *w
 	asked := map[string]bool{} // one request ends a bound token's silence and an operator's
 	for _, s := range list {
 		shown := s
-		if s.Name == lockname.Key(want.Name) { // an older cluster stores only the key
+		if s.Name == lockname.Key(want.Name) { // a stored silence may have only the key of a lock
 			shown.Name = want.Name
 		}
 

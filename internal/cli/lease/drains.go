@@ -3,7 +3,6 @@ package lease
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -104,7 +103,7 @@ func (c *drainCommand) keepDrain(cmd *cobra.Command, r *command.Client, id strin
 		Method: http.MethodPut, Path: wire.PathDrains + "/" + url.PathEscape(id), Body: wire.Drain{Reason: c.note.Reason, Author: c.note.Author},
 	})
 	if err != nil {
-		return explainOlderNode(err)
+		return err
 	}
 	if l, _ := fetchLiveLease(cmd.Context(), r, id); l == nil {
 		advice := cmp.Or(adviseOnName(cmd.Context(), r, id), "check the id, which is agent:NODE for a machine")
@@ -138,13 +137,6 @@ func adviseOnName(ctx context.Context, r *command.Client, name string) string {
 	return name + " is a service, so drain its instances: " + render.Printable(command.JoinSome(ids))
 }
 
-func explainOlderNode(err error) error {
-	if clientsdk.CodeOf(err) == wire.CodeNotFound {
-		return errors.New("this node is too old for kept drains: upgrade all nodes of the cluster")
-	}
-	return err
-}
-
 func newDrainsCmd() *cobra.Command {
 	var (
 		c           command.Remote
@@ -153,7 +145,7 @@ func newDrainsCmd() *cobra.Command {
 	return c.Bind(&cobra.Command{Use: "drains", Short: "List the drains that were set with --keep"}, func(cmd *cobra.Command, r *command.Client, _ []string) error {
 		list, body, err := command.RequestJSON[wire.Drains](cmd.Context(), r, command.Request{Path: wire.PathDrains, Query: consistency.Query()})
 		if err != nil {
-			return explainOlderNode(err)
+			return err
 		}
 		defer c.HintAtScope(cmd, r, len(list.Drains))
 		if len(list.Drains) == 0 {

@@ -54,12 +54,11 @@ func (e *drainExcuse) examine(ctx context.Context, lease *clientsdk.Lease, failu
 	}
 	e.excused.Store(true)
 
-	// With the check, an older cluster refuses the patch. It would also refuse the one that removes the note.
 	check := criticalCheck(failure.Error())
 	note := clientsdk.MergeMeta(map[string]string{catalog.MetaFailedChecks: check.Output})
-	note.Check = &check
+	note.Check = &check // it takes effect if the drain has just ended
 	_, err = lease.Update(ctx, note)
-	e.noted = !clientsdk.IsInvalid(err)
+	e.noted = !clientsdk.IsInvalid(err) // the meta may be full
 }
 
 // patchOf returns the patch that reports a check. A pass also removes the note.

@@ -258,18 +258,17 @@ func (c *changeCommand) leave(cmd *cobra.Command, r *command.Client, args []stri
 			return "Its slot of the lock is free.\n"
 		}
 		if c.failed && !end.Failed {
-			fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: the failure was not recorded: the lease had left before, or the cluster has nodes of an older version")
+			fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: the failure was not recorded: the lease had left before")
 		}
 		return ""
 	}
-	epoch := []string{strconv.FormatUint(c.epoch, 10)}
+
+	query := url.Values{"epoch": {strconv.FormatUint(c.epoch, 10)}}
 	if c.failed {
-		query := url.Values{"epoch": epoch, "failed": {"true"}, "reason": {wire.FitReason(c.reason)}}
-		if err := c.endLease(cmd, r, args[0], query, lockNote); !clientsdk.IsInvalid(err) { // an older node refuses the parameters
-			return err
-		}
+		query.Set("failed", "true")
+		query.Set("reason", wire.FitReason(c.reason))
 	}
-	return c.endLease(cmd, r, args[0], url.Values{"epoch": epoch}, lockNote)
+	return c.endLease(cmd, r, args[0], query, lockNote)
 }
 
 // epochToLeave returns the epoch of a live lease. It refuses the holder of a lock, whose release
@@ -297,7 +296,7 @@ func (c *changeCommand) epochToLeave(ctx context.Context, r *command.Client, id 
 		return 0, fmt.Errorf("%w. Its slot of the lock is still blocked: if it has stopped, rollcall leave %s --epoch %d frees the slot", err, target, lock.Blocked[blocked].Epoch)
 	case err != nil:
 		return 0, err
-	case clientsdk.IsRetryable(lockErr): // other errors come from a cluster or a proxy without locks
+	case clientsdk.IsRetryable(lockErr): // other errors come from a proxy that hides the locks
 		return 0, lockErr
 	case slices.ContainsFunc(lock.Holders, func(holder wire.Lease) bool { return holder.ID == id }):
 		return 0, exit.Usagef("%s holds the lock %s, and the next holder would start while it still runs: use rollcall evict %s, or add --epoch %d if you know that it has stopped",

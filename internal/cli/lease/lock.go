@@ -21,7 +21,6 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/cli/supervise"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
-	"github.com/rollcall/rollcall/internal/subcode"
 )
 
 // lockCommand is rollcall lock.
@@ -164,7 +163,7 @@ func (c *lockCommand) explainRefusal(err error) error {
 	case p == nil:
 	case p.Field == "margin":
 		return exit.Usagef("--grace: %s; lower it, or raise --ttl", p.Detail)
-	case subcode.Of(p) == wire.SubcodeBoundToIDs:
+	case p.Subcode == wire.SubcodeBoundToIDs:
 		return fmt.Errorf("%w; for this lock, create a token with --id '%s*'", err, strings.ReplaceAll(idPrefix(c.name), "'", `'"'"'`))
 	}
 	return err

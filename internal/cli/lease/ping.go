@@ -2,7 +2,6 @@ package lease
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -213,13 +212,8 @@ func (c *pingCommand) execute(ctx context.Context, id string, stdout, stderr *os
 
 func (c *pingCommand) send(ctx context.Context, id string) (*wire.Lease, error) {
 	return retryPing(ctx, c, c.wait, func(ctx context.Context, r *command.Client, o clientsdk.PingOptions) (*wire.Lease, error) {
-		withHost := o
-		withHost.Meta = hostname.AddTo(o.Meta, wire.MaxMetaPairs)
-		l, err := r.Ping(ctx, id, withHost)
-		if p, ok := errors.AsType[*wire.Problem](err); ok && p.Field == "meta." { // an older node does not drop the host from a full meta
-			return r.Ping(ctx, id, o)
-		}
-		return l, err
+		o.Meta = hostname.AddTo(o.Meta, wire.MaxMetaPairs)
+		return r.Ping(ctx, id, o)
 	})
 }
 

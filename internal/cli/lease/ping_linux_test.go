@@ -69,21 +69,3 @@ func TestARetryAfterASuccessIsSilentInAPipe(t *testing.T) {
 		t.Errorf("on a terminal: %q", said)
 	}
 }
-
-func TestPingLeavesOutTheHostThatAnOlderNodeHasNoSpaceFor(t *testing.T) {
-	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !r.URL.Query().Has("meta.rollcall_host") {
-			w.Header().Set("Content-Type", "application/json")
-			_, _ = io.WriteString(w, `{"id":"job","state":"alive"}`)
-			return
-		}
-		w.Header().Set("Content-Type", "application/problem+json")
-		w.WriteHeader(http.StatusBadRequest)
-		_, _ = io.WriteString(w, `{"status":400,"code":"invalid_request","field":"meta."}`)
-	}))
-	defer node.Close()
-
-	if code := rollcall.Exec([]string{"ping", "job", "--addr", node.URL}, io.Discard, io.Discard); code != 0 {
-		t.Errorf("exit code %d", code)
-	}
-}

@@ -61,8 +61,8 @@ func (c *pingCommand) recordJob(cmd *cobra.Command, id string, args []string) er
 		fmt.Fprintf(c.errOut, "rollcall: the run of %s is sent without the refused option: %v\n", id, lost)
 		_, lost = c.report(ctx, id, wait, run)
 	}
-	if code := clientsdk.CodeOf(lost); code == wire.CodeInvalidRequest || code == wire.CodeNotFound || code == wire.CodeQuotaExceeded {
-		// A mistyped schedule or an older cluster must not hide a failure.
+	if code := clientsdk.CodeOf(lost); code == wire.CodeInvalidRequest || code == wire.CodeQuotaExceeded {
+		// A mistyped schedule must not hide a failure.
 		fmt.Fprintf(c.errOut, "rollcall: the run of %s was refused, so only its outcome is sent: %v\n", id, lost)
 		c.wait, c.ping.Schedule, c.ping.TZ, c.ping.Grace, c.ping.MaxDuration, c.ping.AwaitRetry = wait, "", "", 0, 0, false
 		_, lost = c.send(ctx, id)
@@ -80,8 +80,6 @@ func (c *pingCommand) dropOption(name string) bool {
 		c.ping.Grace = 0
 	case "max_duration":
 		c.ping.MaxDuration = 0
-	case "await_retry":
-		c.ping.AwaitRetry = false
 	default:
 		return false
 	}
@@ -92,10 +90,6 @@ func (c *pingCommand) dropOption(name string) bool {
 func (c *pingCommand) claim(cmd *cobra.Command, id, runID string) (won bool, _ error) {
 	start := wire.RunReport{ID: runID, Start: true, Once: true, RetryFailed: c.retryFailed, Heartbeat: c.heartbeat, FiredAt: wire.Time(time.Now().UnixMilli())}
 	_, err := c.report(cmd.Context(), id, c.wait, start)
-	if clientsdk.CodeOf(err) == wire.CodeInvalidRequest && (c.retryFailed || c.heartbeat || c.ping.AwaitRetry) { // an older cluster refuses these options, and CMD must run all the same
-		start.RetryFailed, start.Heartbeat, c.ping.AwaitRetry = false, false, false
-		_, err = c.report(cmd.Context(), id, c.wait, start)
-	}
 	if err == nil {
 		return true, nil
 	}
@@ -121,11 +115,12 @@ func (c *pingCommand) accompany(ctx context.Context, id, runID string, began tim
 		fmt.Fprintf(c.errOut, "rollcall: %s runs without heartbeats: %v\n", id, err)
 	}
 
-	if !c.once { // a refusal is printed when the end gets it too
+	// A refusal of these reports is printed when the end gets it too.
+	if !c.once {
 		_, _ = c.report(ctx, id, math.MaxInt64, wire.RunReport{ID: runID, Start: true})
 	}
 	if backoff.Sleep(ctx, time.Until(began.Add(wire.RunHeartbeatEvery))) { // a short run sends none
-		_ = c.repeat(ctx, id, wire.RunReport{ID: runID, Alive: true}, began) // an older cluster refuses them
+		_ = c.repeat(ctx, id, wire.RunReport{ID: runID, Alive: true}, began)
 	}
 }
 

@@ -29,7 +29,7 @@ func (r checkReporter) observe(err error) { notify.Latest(r.results, err) }
 // run reports until ctx ends. It reports every failure, because an operator's drain clears the check of
 // the lease. It skips the failures of a command that is stopping.
 func (r checkReporter) run(ctx context.Context, lease *clientsdk.Lease, isStopping func() bool) {
-	for mayBeCritical, warned, last := false, false, ""; ; {
+	for mayBeCritical, last := false, ""; ; {
 		var failure error
 		select {
 		case <-ctx.Done():
@@ -53,12 +53,7 @@ func (r checkReporter) run(ctx context.Context, lease *clientsdk.Lease, isStoppi
 		attempt, cancel := context.WithTimeout(ctx, leaveTimeout)
 		_, err := lease.Update(attempt, r.excuse.patchOf(check))
 		cancel()
-		refused := clientsdk.IsInvalid(err)
-		if refused && !warned {
-			warned = true
-			fmt.Fprintln(r.errOut, "rollcall: the cluster is too old to drain a lease whose check fails, so it gets traffic until it expires")
-		}
-		mayBeCritical = !refused && (failure != nil || err != nil || r.excuse.noted) // the end of a drain may just have read the note
+		mayBeCritical = failure != nil || err != nil || r.excuse.noted // the end of a drain may just have read the note
 		r.excuse.noted = r.excuse.noted && (failure != nil || err != nil)
 	}
 }

@@ -78,7 +78,7 @@ func (w *startupWarning) run(ctx context.Context) {
 		}
 		if err != nil && !complained && ctx.Err() == nil {
 			complained = true
-			fmt.Fprintln(w.errOut, "rollcall:", explainLostWarning(err))
+			fmt.Fprintln(w.errOut, "rollcall: the cluster has not got this warning yet:", err)
 		}
 		stuck = w.wait(ctx, pause)
 	}
@@ -109,11 +109,4 @@ func (w *startupWarning) send(ctx context.Context, stuck bool) error {
 	w.report.Stuck, w.report.Output = stuck, *w.output.Load()
 	_, _, err := w.client.Call(ctx, command.Request{Method: http.MethodPost, Path: command.LeasePath(w.id, "/startup"), Body: w.report})
 	return err
-}
-
-func explainLostWarning(err error) string {
-	if clientsdk.CodeOf(err) == wire.CodeNotFound {
-		return "the node is too old to send this warning to the receivers: upgrade the cluster"
-	}
-	return fmt.Sprintf("the cluster has not got this warning yet: %v", err)
 }

@@ -22,14 +22,7 @@ func TestAliveTellsAFailingCheckFromPlannedWork(t *testing.T) {
 	}
 }
 
-func TestWhySaysThatAnOlderNodeKnowsOnlyIDs(t *testing.T) {
-	clitest.StartFake(t, nil)
-	if _, errOut := rollcall.Run(t, exit.NotAlive, "why", "pay"); !strings.Contains(errOut, "; the node is too old") {
-		t.Errorf("the error is %q", errOut)
-	}
-}
-
-func TestOlderNodeCausesNoHintAndNoError(t *testing.T) {
+func TestFailedRequestForAHintCausesNoError(t *testing.T) {
 	clitest.StartFake(t, map[string]string{
 		"GET /v1/services": `{"services":[{"service":"lobby","alive":1,"owners":1}]}`,
 		"GET /v1/owners":   `{"owners":[{"owner":"ann"}]}`,

@@ -58,8 +58,6 @@ func (c *whyCommand) explainThings(cmd *cobra.Command, r *command.Client, name s
 	query.Set("name", name)
 	list, body, err := command.RequestJSON[wire.Things](ctx, r, command.Request{Path: wire.PathThings, Query: query})
 	switch {
-	case clientsdk.CodeOf(err) == wire.CodeNotFound:
-		return fmt.Errorf("%w; the node is too old to explain a service, lock or other thing by its name: upgrade it", hintAtID(ctx, r, name, refusal))
 	case err != nil:
 		return hintAtID(ctx, r, name, refusal)
 	case len(list.Things) == 0 && clientsdk.IsInvalid(refusal):

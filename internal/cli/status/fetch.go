@@ -3,7 +3,6 @@ package status
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"net/http"
 	"net/url"
@@ -72,10 +71,6 @@ func (c *statusCommand) firstPage(ctx context.Context, r *command.Client, query 
 		}
 	}
 
-	if clientsdk.CodeOf(err) == wire.CodeNotFound {
-		err = errors.New("the node is too old for rollcall status: upgrade it. Until then, use " +
-			"rollcall incidents, services, alive, why, locks, owners and cluster status")
-	}
 	if err != nil {
 		return nil, clusterState{}, err
 	}

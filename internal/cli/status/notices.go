@@ -18,7 +18,7 @@ const usualNotices = 50
 // things, they follow those in trouble.
 func (c *statusCommand) fetchNotices(ctx context.Context, r *command.Client, s *summary) []wire.Thing {
 	notices := []wire.Thing{}
-	if s.Verdict == nil || s.Verdict.Level == "ok" {
+	if s.Verdict.Level == "ok" {
 		return notices
 	}
 

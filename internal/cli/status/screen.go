@@ -76,7 +76,7 @@ func (c *statusCommand) footers(s *summary) [][][]string {
 
 // headline returns the node's verdict, unless the node cannot know.
 func (c *statusCommand) headline(s *summary) []string {
-	v := *cmp.Or(s.Verdict, s.olderVerdict())
+	v := *s.Verdict
 	place := " in namespace " + cmp.Or(v.NS, c.Namespace())
 	if c.everywhere && v.NS == "" {
 		place = " in " + words.Count(len(s.Namespaces)+len(s.Others), "namespace")
@@ -85,7 +85,7 @@ func (c *statusCommand) headline(s *summary) []string {
 	switch {
 	case !s.Cluster.Quorum:
 		return []string{"No quorum, so what follows may be out of date: " + s.Cluster.staleness() + "."}
-	case s.Cluster.Voters.Missing > 0 && v.Name == "" && s.Verdict != nil:
+	case s.Cluster.Voters.Missing > 0 && v.Name == "":
 		place = "" // it is about the cluster
 	case sum(s.Kinds).Total == 0 && v.Details == "":
 		return []string{
@@ -98,17 +98,6 @@ func (c *statusCommand) headline(s *summary) []string {
 		v.Headline = strings.Replace(v.Headline, v.Name, clip(v.Name, c.limit(maxNameWidth)), 1)
 	}
 	return []string{v.Headline + place + prefixed("; ", v.Details) + "."}
-}
-
-// olderVerdict stands in for the verdict of a node that has none.
-func (s *summary) olderVerdict() *wire.Verdict {
-	switch trouble := sum(s.Kinds).Trouble; {
-	case trouble > 0:
-		return &wire.Verdict{Headline: words.Count(trouble, "thing") + " in trouble"}
-	case s.Cluster.Voters.Missing+len(s.Holds)+len(s.fullDisks()) > 0:
-		return &wire.Verdict{Headline: "No incident is open", Details: "the cluster needs attention"}
-	}
-	return &wire.Verdict{Headline: "All is well"}
 }
 
 // kindRows returns a row for each everyday kind, and one for all others.
@@ -252,11 +241,11 @@ func (c *statusCommand) describeReceivers(namespaces []namespaceDetails) string 
 		}
 
 		for _, to := range n.Receivers {
-			notes := []string{cmp.Or(to.Format, "format unknown")}
+			notes := []string{to.Format}
 			if to.Severity != "" {
 				notes = append(notes, "only "+to.Severity)
 			}
-			if to.Filtered && to.Format != "" { // an older leader reports neither the format nor the filters
+			if to.Filtered {
 				notes = append(notes, "filtered")
 			}
 			if to.Failing {

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -74,7 +75,7 @@ func (n *fakeNode) page(cursor string) wire.Things {
 	from, _ := strconv.Atoi(cursor)
 	to := min(len(n.things), from+fakePageSize)
 
-	page := wire.Things{Things: n.things[from:to], Kinds: n.kinds, Voters: n.voters, Verdict: n.verdict}
+	page := wire.Things{Things: n.things[from:to], Kinds: n.kinds, Voters: n.voters, Verdict: cmp.Or(n.verdict, &wire.Verdict{})}
 	if to < len(n.things) {
 		page.NextCursor = strconv.Itoa(to)
 	}
@@ -120,20 +121,11 @@ func disaster() *fakeNode {
 	return n
 }
 
-func TestReceiverOfAnOlderLeaderIsNotCalledFiltered(t *testing.T) {
-	n := disaster()
-	n.others[wire.PathReceivers] = wire.Receivers{Receivers: []wire.Receiver{{Name: "ops", Filtered: true}}}
-	n.start(t)
-
-	out, _ := rollcall.Run(t, exit.Failed, "status")
-	wantAll(t, out, "go to ops (format unknown)")
-}
-
 func TestSummaryMarksASilenceThatSparesItsNamesake(t *testing.T) {
 	for name, want := range map[string]string{"n1": "left, not the node)", "n3": "left, not the node)", "ops": "left, not the receiver)", "web": "left)"} {
 		(&fakeNode{things: []wire.Thing{troubled(thing.Node, "n3", thing.Down)}, others: map[string]any{
 			wire.PathCluster:   wire.Cluster{Nodes: []wire.Node{{ID: "n1"}}},
-			wire.PathReceivers: wire.Receivers{Receivers: []wire.Receiver{{Name: "ops"}}},
+			wire.PathReceivers: wire.Receivers{Receivers: []wire.Receiver{{Name: "ops", Format: "slack"}}},
 			wire.PathSilences: wire.Silences{Silences: []wire.Silence{
 				{Match: wire.MatchAny, Name: name, SparesCluster: true}, {Match: wire.MatchAny, Name: name},
 			}},
@@ -168,7 +160,7 @@ func TestPipedSummaryHasAScreenOfTroubleAndTheWholeFooter(t *testing.T) {
 
 func TestFooterGivesWayToTroubleOnATerminal(t *testing.T) {
 	n := disaster()
-	s := &summary{Kinds: n.kinds, Trouble: n.things[:16], verdict: verdict{Cluster: clusterState{Quorum: true, Leader: "n1"}}}
+	s := &summary{Verdict: &wire.Verdict{Headline: "16 things in trouble"}, Kinds: n.kinds, Trouble: n.things[:16], verdict: verdict{Cluster: clusterState{Quorum: true, Leader: "n1"}}}
 
 	for height, want := range map[int]struct {
 		troubles int
@@ -213,8 +205,6 @@ func TestStateOfTheClusterDecidesTheExitCode(t *testing.T) {
 	}{
 		"huge":          {fakeNode{refusal: wire.CodeTooStale, verdict: allIsWell}, exit.Done, "All is well"},
 		"missing voter": {fakeNode{voters: wire.Voters{Total: 3, Missing: 1}, verdict: &wire.Verdict{Headline: "The cluster lacks 1 voter"}}, exit.Failed, "The cluster lacks 1 voter.\n"},
-		"older node":    {fakeNode{}, exit.Done, "All is well in namespace default."},
-		"older voter":   {fakeNode{voters: wire.Voters{Total: 3, Missing: 1}}, exit.Failed, "the cluster needs attention."},
 		"no leader":     {fakeNode{refusal: wire.CodeNoLeader, noLeader: true, staleness: 900, verdict: allIsWell}, exit.NoQuorum, "may be out of date"},
 		"cut off":       {fakeNode{refusal: wire.CodeNoLeader, staleness: 65000}, exit.NoQuorum, "n2 last heard from a leader 1m5s ago"},
 	} {
@@ -269,9 +259,14 @@ func TestNoticesDisplaceNoTrouble(t *testing.T) {
 }
 
 func TestFooterNamesAFullDisk(t *testing.T) {
-	(&fakeNode{others: map[string]any{wire.PathCluster: wire.Cluster{Nodes: []wire.Node{{ID: "n1"}, {ID: "e1", DiskFull: true}}}}}).start(t)
+	n := &fakeNode{
+		verdict: &wire.Verdict{Headline: "No incident is open", Details: "the cluster is short of disk space"},
+		others:  map[string]any{wire.PathCluster: wire.Cluster{Nodes: []wire.Node{{ID: "n1"}, {ID: "e1", DiskFull: true}}}},
+	}
+	n.start(t)
+
 	out, _ := rollcall.Run(t, exit.Done, "status")
-	wantAll(t, out, "the cluster needs attention.", "disk nearly full on e1; see rollcall doctor")
+	wantAll(t, out, "the cluster is short of disk space.", "disk nearly full on e1; see rollcall doctor")
 }
 
 func TestOnlyATerminalIsToldWhichInstancesTheFooterCounts(t *testing.T) {
@@ -361,12 +356,10 @@ func TestControlCharactersStayText(t *testing.T) {
 	}
 }
 
-func TestOldNodeIsNamedAsTheProblem(t *testing.T) {
-	clitest.StartFake(t, nil)
-	for _, args := range [][]string{{"status"}, {"status", "jobs"}, {"status", "web"}} {
-		_, said := rollcall.Run(t, exit.Failed, args...)
-		wantAll(t, said, "too old", "rollcall incidents")
-	}
+func TestSummaryWithoutAVerdictIsAnError(t *testing.T) {
+	clitest.StartFake(t, map[string]string{"GET /v1/things": `{"things":[]}`})
+	_, said := rollcall.Run(t, exit.Failed, "status")
+	wantAll(t, said, "no verdict")
 }
 
 func TestWrongUsage(t *testing.T) {

@@ -3,6 +3,7 @@ package status
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"net/url"
 	"slices"
@@ -21,7 +22,7 @@ const maxDetailed = 20
 // summary is the result of rollcall status without arguments.
 type summary struct {
 	verdict
-	Verdict *wire.Verdict    `json:"verdict"` // null if the node is too old
+	Verdict *wire.Verdict    `json:"verdict"`
 	Trouble []wire.Thing     `json:"trouble"`
 	Notices []wire.Thing     `json:"notices"` // not in trouble, but not well; null if they could not be read
 	Kinds   []wire.KindCount `json:"kinds"`
@@ -103,6 +104,9 @@ func (c *statusCommand) fetchSummary(ctx context.Context, r *command.Client) (*s
 	first, cluster, err := c.firstPage(ctx, r, query)
 	if err != nil {
 		return nil, err
+	}
+	if first.Verdict == nil {
+		return nil, errors.New("the node's response has no verdict")
 	}
 
 	s := &summary{Verdict: first.Verdict, Kinds: first.Kinds, Namespaces: []namespaceDetails{}, Others: []otherNamespace{}}
