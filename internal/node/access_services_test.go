@@ -228,7 +228,6 @@ func TestAgentRouteKeepsATokenWithinItsServices(t *testing.T) {
 	})
 }
 
-// Released agents match these details. See also TestProblemsKeepTheirWording in package api.
 func TestRelayedRefusalHasSubcode(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		s := c.startSecuredNodes(3)

@@ -24,7 +24,6 @@ const layers = `
 internal/tools/testenv internal/tools/flakes internal/tools/progress:
 docs api/dashboard:
 api/wire:
-internal/subcode: api/wire
 registry/wheel internal/tableid:
 registry/internal/digest registry/internal/ordered registry/internal/record registry/internal/slotset:
 registry/internal/core: registry/internal/record
@@ -47,9 +46,9 @@ gossip/gossiptest internal/peer/peertest:
 gossip: gossip/gossiptest
 clientsdk/internal/callback clientsdk/internal/bootclock:
 clientsdk/internal/transport: api/wire clientsdk/internal/callback clientsdk/internal/bootclock
-clientsdk: api/wire clientsdk/internal/* internal/subcode
+clientsdk: api/wire clientsdk/internal/*
 clientsdk/js:
-clientsdk/outbox: clientsdk api/wire raftstore/pages clientsdk/internal/callback internal/subcode
+clientsdk/outbox: clientsdk api/wire raftstore/pages clientsdk/internal/callback
 internal/catalog: api/wire registry
 internal/catalog/ownhost:
 internal/incident: api/wire registry internal/catalog
@@ -86,7 +85,7 @@ api/internal/rest api/internal/discovery api/internal/stream api/internal/sessio
 api: api/internal/* api/wire registry registry/watch internal/catalog internal/incident internal/incident/*
 internal/tools/routetest: api
 api/consul/internal/filter api/consul/internal/definition: api/internal/* api/wire internal/catalog
-api/dns api/consul: api api/consul/internal/* api/internal/* api/wire registry internal/catalog internal/subcode
+api/dns api/consul: api api/consul/internal/* api/internal/* api/wire registry internal/catalog
 internal/secret: api/wire
 internal/peer: internal/secret
 internal/collector: registry
@@ -107,7 +106,7 @@ internal/advertise: api/wire clientsdk
 internal/agent/probe: clientsdk internal/catalog
 internal/agent/state: internal/agent/probe internal/catalog
 internal/agent/failover: api/wire clientsdk
-internal/agent/link: api/wire clientsdk internal/catalog internal/subcode
+internal/agent/link: api/wire clientsdk internal/catalog
 internal/agent/servicefile:
 internal/agent/docker: api/consul internal/agent/state internal/catalog
 internal/agent: internal/advertise internal/agent/* api/consul api/dns api/wire clientsdk internal/catalog internal/catalog/ownhost
@@ -124,15 +123,15 @@ internal/tools/backdate: raftstore registry
 internal/tools/nemesis: internal/tools/* api api/wire clientsdk internal/membership raftstore
 internal/cli/exit internal/cli/render: api/wire
 internal/cli/flagparse: internal/cli/*
-internal/cli/command: internal/cli/* api/wire clientsdk internal/catalog internal/secret internal/subcode
+internal/cli/command: internal/cli/* api/wire clientsdk internal/catalog internal/secret
 internal/cli/clitest: internal/cli/* internal/tools/testenv
 internal/cli/supervise:
 internal/cli/alert: internal/webhook internal/cli/* api/wire clientsdk internal/catalog internal/incident internal/incident/*
 internal/settings: internal/incident/receivers internal/cli/* internal/node/config internal/secret api api/wire
-internal/cli/lease: internal/incident internal/job internal/advertise internal/agent/probe internal/cli/* api/wire clientsdk internal/catalog internal/subcode
+internal/cli/lease: internal/incident internal/job internal/advertise internal/agent/probe internal/cli/* api/wire clientsdk internal/catalog
 internal/cli/query internal/cli/mail: internal/webhook internal/incident internal/incident/* internal/cli/* api/wire clientsdk internal/catalog
-internal/cli/incidents internal/cli/status: internal/cli/* clientsdk api/wire internal/catalog internal/incident internal/subcode
-internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node/recovery internal/secret internal/backup raftstore internal/subcode
+internal/cli/incidents internal/cli/status: internal/cli/* clientsdk api/wire internal/catalog internal/incident
+internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node/recovery internal/secret internal/backup raftstore
 internal/cli/bench: internal/cli/* internal/tools/loadgen
 internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/catalog internal/membership internal/secret internal/backup internal/settings
 internal/cli/server: internal/cli/* api clientsdk internal/demo internal/node internal/node/config internal/settings internal/membership internal/secret internal/service
