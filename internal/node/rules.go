@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,6 +19,17 @@ import (
 
 var errBelowMinRules = fmt.Errorf("the cluster is below rules level %d, so this node serves no clients: run rollcall cluster raise-rules",
 	registry.MinServingRules)
+
+var errOldVoters = errors.New("other voters run a version that is too old for a rolling upgrade: " +
+	"stop all nodes and start them with this version, or start the old version on this node again")
+
+// hasOldVoters reports whether this node has refused a voter because of its version.
+func (n *Node) hasOldVoters(s *raftStatus) bool {
+	return slices.ContainsFunc(s.voters, func(voter string) bool {
+		known, said := n.port.KnownRules(voter)
+		return said && known < n.opts.minRules
+	})
+}
 
 func (n *Node) isBelowMinRules() bool { return n.store.Rules() < n.opts.minRules }
 

@@ -100,7 +100,9 @@ func TestNodeLeavesAClusterOfATooOldVersionAlone(t *testing.T) {
 		if got, want := logged(), "too old for a rolling upgrade"; !strings.Contains(got, want) {
 			c.t.Errorf("got the log\n%s\nwant %q", got, want)
 		}
-		c.mustRequest(upgraded, "GET", "/readyz", nil, 503)
+		if got, want := c.mustRequest(upgraded, "GET", "/readyz", nil, 503).body, "stop all nodes"; !strings.Contains(string(got), want) {
+			c.t.Errorf("/readyz: got %s, want %q", got, want)
+		}
 		if got := upgraded.dir.Rules(); got != belowMinRules {
 			c.t.Errorf("its directory has level %d, want %d, which the old version can open", got, belowMinRules)
 		}

@@ -112,6 +112,8 @@ func (n *Node) whyNotReady(s *raftStatus, stale time.Duration, known bool) error
 		return errStopping
 	case s.waits != "":
 		return fmt.Errorf("this node belongs to no cluster yet and waits %s", s.waits)
+	case s.leader == "" && n.hasOldVoters(s):
+		return errOldVoters
 	case s.leader == "":
 		return errors.New("no leader is known: fewer than a majority of the voters reach each other, or the cluster is not bootstrapped yet")
 	case !s.member:

@@ -37,7 +37,7 @@ var ErrNeverCaughtUp = fmt.Errorf("%w: this node has not caught up with a leader
 var ErrBehind = fmt.Errorf("%w: this node cannot keep up with the leader, perhaps because its disk is full; try another node", ErrTooStale)
 
 // errBelowRules refuses the clients of a node that is BelowRules.
-var errBelowRules = fmt.Errorf("%w: this node serves no clients until the rules level of its data is raised; try another node, and see its /readyz", ErrTooStale)
+var errBelowRules = fmt.Errorf("%w: this node serves no clients until the upgrade of its data is complete; try another node, and see its /readyz", ErrTooStale)
 
 // CatchUpError returns the refusal of a node that has not caught up, with the cause if that is known.
 func (s Status) CatchUpError() error {

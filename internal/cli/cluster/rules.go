@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/registry"
 )
 
 func newRaiseRulesCmd() *cobra.Command {
@@ -25,9 +26,31 @@ func newRaiseRulesCmd() *cobra.Command {
 
 // ExplainHeldRules returns who holds the rules level, and how to raise it. c.RulesHeld must be set.
 func ExplainHeldRules(c *wire.Cluster) (problem, advice string) {
-	return fmt.Sprintf("the rules level is held at %d instead of %d by --hold-rules on %s, so a rollback is possible and newer features are off",
-			c.RulesLevel, c.RulesHeld.LatestLevel, strings.Join(c.RulesHeld.By, ", ")),
-		"when all nodes are upgraded and you will not roll back: rollcall cluster raise-rules"
+	problem = fmt.Sprintf("the rules level is held at %d instead of %d by --hold-rules on %s, so a rollback is possible and newer features are off",
+		c.RulesLevel, c.RulesHeld.LatestLevel, strings.Join(c.RulesHeld.By, ", "))
+	if c.RulesLevel < registry.MinServingRules {
+		return problem, fmt.Sprintf("this version serves no clients below level %d, so before you upgrade to it: rollcall cluster raise-rules", registry.MinServingRules)
+	}
+	return problem, "when all nodes are upgraded and you will not roll back: rollcall cluster raise-rules"
+}
+
+// AdviseUpgrade says how to complete the upgrade of a cluster whose nodes run different versions.
+func AdviseUpgrade(c *wire.Cluster) string {
+	leaderKnows := c.RulesLevel
+	switch {
+	case c.RulesHeld != nil:
+		leaderKnows = c.RulesHeld.LatestLevel
+	case c.RulesBlocked != nil:
+		leaderKnows = c.RulesBlocked.LatestLevel
+	}
+
+	switch {
+	case leaderKnows < registry.MinServingRules:
+		return "the old version is too old for a rolling upgrade: stop all nodes, then start them with the new version"
+	case c.RulesLevel < registry.MinServingRules:
+		return "run rollcall cluster raise-rules, then finish the upgrade, one node at a time"
+	}
+	return "finish the upgrade, one node at a time"
 }
 
 // ExplainBlockedRules returns why the rules level cannot rise, and what to do about it.

@@ -312,7 +312,7 @@ func checkVersions(c *wire.Cluster) finding {
 		}
 	}
 	if len(nodes) > 1 {
-		return finding{verdictWarn, "version", "versions differ: " + listByValue(nodes), "finish the upgrade, one node at a time"}
+		return finding{verdictWarn, "version", "versions differ: " + listByValue(nodes), cluster.AdviseUpgrade(c)}
 	}
 	return finding{verdictOK, "version", listByValue(nodes), ""}
 }

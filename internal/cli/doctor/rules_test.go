@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/cluster"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/registry"
 )
 
 func TestStatusAndDoctorExplainABlockedRulesLevel(t *testing.T) {
@@ -30,6 +31,25 @@ func TestStatusAndDoctorExplainABlockedRulesLevel(t *testing.T) {
 			if !strings.Contains(got, want) {
 				t.Errorf("%s does not say %q:\n%s", command, want, got)
 			}
+		}
+	}
+}
+
+func TestDoctorAdvisesOnlyAnUpgradeThatWorks(t *testing.T) {
+	const minimum = registry.MinServingRules
+	for _, tc := range []struct {
+		name    string
+		cluster wire.Cluster
+		want    string
+	}{
+		{"the last release", wire.Cluster{RulesLevel: minimum}, "finish the upgrade"},
+		{"held too low", wire.Cluster{RulesLevel: minimum - 1, RulesHeld: &wire.RulesHeld{LatestLevel: minimum}}, "run rollcall cluster raise-rules"},
+		{"an older release", wire.Cluster{RulesLevel: minimum - 2}, "the old version is too old"},
+		{"an older release, held", wire.Cluster{RulesLevel: minimum - 2, RulesHeld: &wire.RulesHeld{LatestLevel: minimum - 1}}, "the old version is too old"},
+	} {
+		tc.cluster.Nodes = []wire.Node{{ID: "n1", Gossip: "alive", Version: "old"}, {ID: "n2", Gossip: "alive", Version: "new"}}
+		if got := checkVersions(&tc.cluster).Do; !strings.HasPrefix(got, tc.want) {
+			t.Errorf("%s: got %q, want %q", tc.name, got, tc.want)
 		}
 	}
 }

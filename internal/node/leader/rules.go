@@ -56,7 +56,11 @@ func (l *Loop) nextRules() *registry.SetRules {
 
 // logRise tells the operator of an upgrade that cannot be rolled back from here on.
 func (l *Loop) logRise(rise *registry.SetRules) {
-	if l.cfg.IsFounded() {
+	switch {
+	case l.HeldRules() != nil:
+		l.cfg.Logger.Warn("raising the rules level despite --hold-rules, because this version serves no clients below it",
+			"from", l.cfg.Store.Rules(), "level", rise.Level)
+	case l.cfg.IsFounded():
 		l.cfg.Logger.Info("raising the rules level: versions that do not know it will refuse the data",
 			"from", l.cfg.Store.Rules(), "level", rise.Level)
 	}
