@@ -258,9 +258,15 @@ def test_slow_handshake_delays_hedges_until_a_quick_response(proxy, proxied, ski
     eventually(lambda: proxied.watch().get(TIMEOUT) and not endpoint.slack)
 
 
-def test_pages_start_small(client, proxied):
+@pytest.mark.parametrize("drops_header", [False, True])
+def test_pages_start_small(client, proxy, proxied, drops_header):
+    def without_header(exchange):
+        del exchange.headers["Rollcall-Page-Bytes"]
+        exchange.relay()
+
     for _ in range(40):
-        client.send("a", "x" * 4000)
+        client.send("a", "x" * (1000 if drops_header else 4000))
+    proxy.faults["GET"] = without_header if drops_header else Exchange.relay
     messages = proxied.register("a").messages()
 
     size = len(next(messages).body)
@@ -284,7 +290,7 @@ def test_unsettled_redelivery_hides_no_later_message(client):
 def test_pages_follow_the_rate(rate, round_trip, want):
     size = PageSize()
     for _ in range(10):
-        count = min(size.bytes // 1250, 100)  # a node's default limit
+        count = min(size.bytes // 1250, size.messages)
         transfer = count * 1250 / rate
         size.adapt(Reply({"messages": [{}] * count}, 0, 0, count * 1250, transfer), round_trip + transfer, 2)
     assert size.bytes == pytest.approx(want, rel=0.05)

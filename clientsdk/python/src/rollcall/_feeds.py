@@ -186,8 +186,8 @@ class Inbox(Feed):
             size.adapt(reply, now() - asked, min(self.keeper.ttl / 5, PAGE_TIME))
 
     async def _poll(self) -> Reply | None:
-        query = {"after": self._after}
-        headers = {"Rollcall-Page-Bytes": str(self._page_size.bytes)}
+        size = self._page_size
+        query, headers = {"after": self._after, "limit": size.messages}, {"Rollcall-Page-Bytes": str(size.bytes)}
         request = Request("GET", f"{self._path}/messages", "next", query, None, headers, POLL_WAIT, until_silent=True)
 
         # An empty page shows that the node responds, and has made the next page small enough for any link.

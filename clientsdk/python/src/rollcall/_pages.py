@@ -5,12 +5,19 @@ from ._cluster import Reply
 FIRST_BYTES = 16 << 10
 MIN_BYTES = 2 << 10
 MAX_BYTES = 4 << 20  # a node sends no more
+MAX_MESSAGES = 100
 MAX_GROWTH = 4  # a link that lets a short burst through at full speed looks faster than it is
 
 
 class PageSize:
     def __init__(self) -> None:
         self.bytes = FIRST_BYTES
+        self._message_bytes = 1024  # the average of the last page
+
+    @property
+    def messages(self) -> int:
+        """The same bound as a count, for a proxy that drops Rollcall-Page-Bytes."""
+        return min(self.bytes // self._message_bytes + 1, MAX_MESSAGES)
 
     def adapt(self, reply: Reply, elapsed: float, target: float) -> None:
         """Aim at pages that occupy the link for `target` seconds.
@@ -18,9 +25,10 @@ class PageSize:
         `elapsed` includes the round trip and the wait for mail, so it is only a reason to grow.
         The time of the transfer leaves out the first bytes, so it is only a reason to shrink.
         """
-        if not reply.data["messages"]:
+        if not (count := len(reply.data["messages"])):
             self.reset()
             return
+        self._message_bytes = reply.size // count
 
         size = max(self.bytes, reply.size * target / max(elapsed, target / MAX_GROWTH))
         if reply.transfer:
