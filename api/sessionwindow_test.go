@@ -399,7 +399,6 @@ func TestResponsesThatWaitForTheWindowLeakNoWeight(t *testing.T) {
 	})
 }
 
-// The JavaScript client of 21cc0280 reads only the first page of such a list.
 func TestListOfAPersonInARoomIsNotShortened(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const count = 80

@@ -30,7 +30,7 @@ func (n *Node) Do(ctx context.Context, cmd registry.Command, taken func()) (regi
 	}
 	result, commit, err := n.collector.ProposeInOrder(ctx, cmd, taken)
 	if err != nil {
-		return result, toAPIError(err)
+		return result, toAPIError(n.blameRules(err))
 	}
 	return result, n.awaitApplied(ctx, commit)
 }

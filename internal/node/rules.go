@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/internal/node/leader"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
@@ -38,6 +39,14 @@ func (n *Node) isBelowMinRules() bool { return n.store.Rules() < n.opts.minRules
 func (n *Node) mayForwardTo(leader string) bool {
 	rules, _ := n.port.RulesOf(leader)
 	return rules.Follows >= n.opts.minRules || !n.isBelowMinRules()
+}
+
+// blameRules names the rules level as the cause if that has kept a command from the leader.
+func (n *Node) blameRules(err error) error {
+	if errors.Is(err, collector.ErrNoLeader) && errors.Is(n.Status().Ready, errBelowMinRules) {
+		return errBelowMinRules
+	}
+	return err
 }
 
 const (

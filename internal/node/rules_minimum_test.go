@@ -74,7 +74,9 @@ func TestNodeServesNobodyUntilAHeldLevelIsRaised(t *testing.T) {
 		}
 		c.mustRequest(upgraded, "GET", "/v1/leases/old", nil, 503)
 		c.mustRequest(upgraded, "GET", "/v1/leases/old?consistency=leader", nil, 503)
-		c.mustRequest(upgraded, "PUT", "/v1/leases/refused", nil, 503)
+		if got := c.mustRequest(upgraded, "PUT", "/v1/leases/refused", nil, 503).body; !strings.Contains(string(got), cure) {
+			c.t.Errorf("a grant: got %s, want %q", got, cure)
+		}
 		c.mustRequest(upgraded, "POST", "/v1/leases/held/heartbeat", wire.Heartbeat{Epoch: held.Epoch, Seq: 1}, 503)
 		c.mustRequest(upgraded, "GET", wire.PathCluster, nil, 200)
 

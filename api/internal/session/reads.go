@@ -68,7 +68,7 @@ func (c *session) readPage(query registry.Query) (shown wire.AlivePage, bulk int
 	c.mu.Lock()
 	bulkSize := c.bulkSizeLocked()
 	c.mu.Unlock()
-	mayShorten := query.Owner == "" || query.Service == "" // the JavaScript client of 21cc0280 follows no cursor otherwise
+	mayShorten := query.Owner == "" || query.Service == "" // docs/reference/websocket.md promises the whole list otherwise
 
 	shown.Alive = []wire.Lease{}
 	c.server.Node.View(func(r *registry.Replica, mono time.Duration) {

@@ -190,7 +190,7 @@ func (s *Server) openSession(r *exchange.Request, protocol string) error {
 	c.hasParts = protocol == wire.SessionParts
 	c.window.required = c.hasParts
 	c.isGoSDK = r.HTTP.UserAgent() == goSDKUserAgent
-	c.choosesWaits = c.isGoSDK // older Go SDKs never ask to wait, and would mistake a wait for a slow link
+	c.choosesWaits = c.isGoSDK // the Go SDK would mistake an unrequested wait for a slow link
 	s.startSession(c)
 	return nil
 }
