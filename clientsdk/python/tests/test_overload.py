@@ -22,7 +22,9 @@ def methods(proxy: Proxy) -> list[str]:
 
 
 def stall_engine() -> threading.Event:
-    """Keep the engine busy until the event is set."""
+    """Keep the engine busy until the event is set. Its queues start empty, whatever an earlier test has left."""
+    eventually(lambda: not engine()._starts and not engine()._urgent_starts)
+
     stalled, resume = threading.Event(), threading.Event()
     engine().call_soon(lambda: (stalled.set(), resume.wait(TIMEOUT)))
     assert stalled.wait(TIMEOUT)
