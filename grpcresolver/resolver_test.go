@@ -89,9 +89,12 @@ func (p *scriptedPeers) sendSnapshot(more bool, hosts ...string) {
 }
 
 func (p *scriptedPeers) sendEvent(eventType, host, state string, leavesFilter bool) {
+	p.sendLease(eventType, &wire.Lease{ID: host, Address: host, Port: 1, State: state}, leavesFilter)
+}
+
+func (p *scriptedPeers) sendLease(eventType string, lease *wire.Lease, leavesFilter bool) {
 	p.revision++
-	lease := &wire.Lease{ID: host, Address: host, Port: 1, State: state}
-	p.sendFrame(eventType, wire.Event{Revision: p.revision, ID: host, Lease: lease, LeavesFilter: leavesFilter})
+	p.sendFrame(eventType, wire.Event{Revision: p.revision, ID: lease.ID, Lease: lease, LeavesFilter: leavesFilter})
 }
 
 func (p *scriptedPeers) breakStream() {
@@ -134,7 +137,7 @@ func TestHeldInstancesStayUnlessTheyDrained(t *testing.T) {
 		p := startScripted(t)
 		p.sendSnapshot(false, "a", "b")
 		p.sendEvent("draining", "a", "draining", false)
-		p.sendEvent("held", "a", "held", false)
+		p.sendLease("held", &wire.Lease{ID: "a", Address: "a", Port: 1, State: "held", WasDraining: true}, false)
 		p.sendEvent("held", "b", "held", false)
 		p.checkUpdates(0, "[a:1 b:1][b:1]")
 		p.sendEvent("updated", "b", "alive", true)
