@@ -31,7 +31,8 @@ func (s *Service) SendMessage(ctx context.Context, who access.Caller, ns, to str
 	if err := s.admitOrder(who, &c); err != nil {
 		return wire.Sent{}, err
 	}
-	c.NS, c.ID, c.Sender = ns, to, who.Sender(c.Body.From)
+	c.NS, c.ID = ns, to
+	c.Sender = who.Sender(c.Body.From)
 	result, err := s.Commit(ctx, &c)
 	if err == nil {
 		err = cmp.Or(s.overMailQuota(ns, &result), problem.OfResult(&result, ns, to, 0))

@@ -369,5 +369,8 @@ func (o *ownedLeases) releaseAllLocked() {
 		o.mailListener.Close()
 	}
 	o.byEpoch, o.mailboxes, o.takenOver, o.readEpochs = nil, nil, nil, nil
-	o.dirty, o.opened, o.ended, o.mailListener = nil, nil, nil, nil
+	o.dirty = nil
+	o.opened = nil
+	o.ended = nil
+	o.mailListener = nil
 }
