@@ -68,9 +68,13 @@ func CompleteDrain(replica *registry.Replica, p *registry.Patch) {
 			p.State, p.Check = new(registry.Draining), &registry.CheckResult{Critical: true, Output: wire.FitReason(output)}
 		}
 	}
-	if p.State == nil || p.Meta != nil || !alive || !IsMarked(&l) {
+	if p.State == nil || p.Meta != nil {
 		return
 	}
+	if !alive || !IsMarked(&l) {
+		return
+	}
+
 	read := func(key string) *Record {
 		stored, _ := replica.Lease(RecordNS(p.NS), key)
 		return DecodeRecord(&stored)

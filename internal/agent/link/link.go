@@ -174,7 +174,10 @@ func (l *Link) checkCluster(ctx context.Context) error {
 // isPermanent tells whether the agent's settings have to change before the request can succeed.
 func isPermanent(err error) bool {
 	if p, ok := errors.AsType[*wire.Problem](err); ok {
-		return p.Status/100 == 4 && !p.Retryable && !hasEnded(err) && !servesNoAgents(err)
+		if hasEnded(err) || servesNoAgents(err) {
+			return false
+		}
+		return p.Status/100 == 4 && !p.Retryable
 	}
 	var untrusted *tls.CertificateVerificationError
 	return errors.As(err, &untrusted) || errors.Is(err, clientsdk.ErrNotHTTPS)
