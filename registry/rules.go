@@ -16,7 +16,7 @@ import (
 // raises the level, and the leader proposes that entry when every server in
 // Raft's configuration knows the level. A change of what an entry does needs a
 // new level.
-const LatestRules = 6
+const LatestRules = 7
 
 // MinServingRules is the lowest rules level at which a node serves clients, so code outside the
 // state machine needs no gate for a feature up to this level. Older data still opens and replays
@@ -71,6 +71,9 @@ const (
 	restoredPingRules = 6 // the restore of an old backup gives pinged leases a full TTL
 	PingedDrainRules  = 6 // a kept drain holds a pinged lease that has an address
 	previousRules     = 6 // Result.Previous, which an earlier follower could not decode
+
+	DeviceTokenRules = 7 // Token.SendTo, and the role of devices, which an earlier release does not know
+	RoomRules        = 7 // Deliver keeps the mail of tickets and the mail of instances apart
 )
 
 // topicLevels passes the table to the packages under internal, which cannot import this package.
