@@ -83,7 +83,7 @@ var flagTopics = map[string][]topic{
 var nodeTopics = []topic{
 	{"Node", "config node-id raft-addr gossip-addr advertise"},
 	{"Alerts", "notify test-notify dashboard-url"},
-	{"Security", "secret-file secret-mode allow-no-secret tls-cert tls-key allowed-hosts allowed-origins audit-log"},
+	{"Security", "secret-file secret-mode insecure allow-no-secret tls-cert tls-key allowed-hosts allowed-origins audit-log"},
 	{"Logs and monitoring", "log-level log-format monitor-addr service-metrics metrics-name-all debug-addr"},
 	{"Cluster", "join bootstrap-expect edge max-voters dead-node-after grow-after when-removed hold-rules raft-multiplier snapshot-bytes"},
 	{"Backups", "backup-dir backup-interval backup-keep"},

@@ -154,6 +154,8 @@ type Mail struct {
 type Security struct {
 	SecretFile string // holds the cluster's secrets; read at the start
 	SecretMode string // permit, prefer or require
+	// Insecure lets a node without a secret serve other machines. With a secret it has no effect.
+	Insecure bool
 	// AllowNoSecret lets a node without a secret open a data directory that ran under require.
 	AllowNoSecret bool
 	// TLSCert and TLSKey are PEM files with a certificate that the HTTP port serves where it matches.

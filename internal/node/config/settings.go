@@ -95,6 +95,7 @@ func (c *Config) Settings() []Setting {
 		// Security.
 		row("secret-file", &security.SecretFile, "", "file with the cluster's secret, from rollcall secret new; enables encryption and tokens").as(FormPath),
 		row("secret-mode", &security.SecretMode, "", "permit, prefer or require: the steps that secure a running cluster (default require, with a secret)", checkSecretMode),
+		row("insecure", &security.Insecure, false, "without a secret, serve other machines and proxies, and give everybody who reaches this node all rights; has no effect with a secret"),
 		row("allow-no-secret", &security.AllowNoSecret, false, "start without a secret although the data directory has run under --secret-mode require; needed once"),
 		row("tls-cert", &security.TLSCert, "", "PEM file with your own TLS certificate for the HTTP port; reloaded when it changes").as(FormPath),
 		row("tls-key", &security.TLSKey, "", "PEM file with the private key of --tls-cert").as(FormPath),
