@@ -97,6 +97,12 @@ func (s *Server) authorizeRequest(ep *endpoint, r *exchange.Request) error {
 	if err := s.admitTicket(ep, r); err != nil {
 		return err
 	}
+	if r.Caller.IsDevice() && !ep.devices {
+		return s.service.Access.RefuseDevice(r.Caller, ep.Permission(), r.NS, ep.Method+" "+ep.Path)
+	}
+	if r.Caller.IsDevice() && op == access.OpFind {
+		op = access.OpFindOwn
+	}
 
 	who := r.Caller // a copy, since a session must not keep ImplicitNS
 	who.ImplicitNS = who.Token != nil && r.HTTP.Header.Get(apipath.HeaderImplicitNS) == "true"

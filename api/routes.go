@@ -88,6 +88,7 @@ type Route struct {
 	filtered  bool        // the handler leaves out or refuses the ids that the caller's token does not cover
 	bodyFits  int64       // a body of this size is taken whatever Limits.MaxBody is
 	fields    string      // what a body must have, for the problem about a missing one
+	devices   bool        // admits the role device; with OpFind, only for its own {id}
 	tickets   ticketRule
 	response  responseRule
 	leaseOf   func(id string) string // the lease that a token must cover, if that is not {id}
@@ -133,27 +134,27 @@ func (s *Server) routeTable() []Route {
 	return []Route{
 		{
 			Method: http.MethodPut, Path: wire.PathLeases + slashID, operation: access.OpRegister, Kind: Write,
-			Query: inNS, Body: optionalBody, Loop: hotRegistration, id: params.IsID, tickets: byClaims, handle: s.leases.Register,
+			Query: inNS, Body: optionalBody, Loop: hotRegistration, id: params.IsID, tickets: byClaims, devices: true, handle: s.leases.Register,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathLeases, operation: access.OpRegister, Kind: Write,
-			Query: inNS, Body: optionalBody, tickets: byClaims, handle: s.leases.Register,
+			Query: inNS, Body: optionalBody, tickets: byClaims, devices: true, handle: s.leases.Register,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathLeases + slashID, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness), id: params.IsID, tickets: ownID, response: short, handle: s.leases.GetLease,
+			Query: slices.Concat(inNS, freshness), id: params.IsID, tickets: ownID, response: short, devices: true, handle: s.leases.GetLease,
 		},
 		{
 			Method: http.MethodPatch, Path: wire.PathLeases + slashID, operation: access.OpUpdate, Kind: Write,
-			Query: inNS, Body: requiredBody, id: params.IsID, tickets: ownID, handle: s.leases.PatchLease,
+			Query: inNS, Body: requiredBody, id: params.IsID, tickets: ownID, devices: true, handle: s.leases.PatchLease,
 		},
 		{
 			Method: http.MethodDelete, Path: wire.PathLeases + slashID, operation: access.OpLeave, Kind: Write,
-			Query: slices.Concat(inNS, []string{params.Epoch, params.Evict, params.Failed, params.Reason}), id: params.IsID, tickets: ownID, handle: s.leases.DeleteLease,
+			Query: slices.Concat(inNS, []string{params.Epoch, params.Evict, params.Failed, params.Reason}), id: params.IsID, tickets: ownID, devices: true, handle: s.leases.DeleteLease,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathLeases + slashID + "/heartbeat", operation: access.OpRenew, Kind: Write,
-			Query: inNS, Body: requiredBody, Loop: hotHeartbeat, Renews: true, id: params.IsID, tickets: ownID, handle: s.leases.PostHeartbeat,
+			Query: inNS, Body: requiredBody, Loop: hotHeartbeat, Renews: true, id: params.IsID, tickets: ownID, devices: true, handle: s.leases.PostHeartbeat,
 			fields: `the epoch of the registration and a seq that counts from 1, as in {"epoch":EPOCH,"seq":1}`,
 		},
 		{
@@ -172,7 +173,7 @@ func (s *Server) routeTable() []Route {
 
 		{
 			Method: http.MethodPost, Path: wire.PathRegistrations, operation: access.OpRegister, Kind: Write,
-			Query: inNS, Body: requiredBody, filtered: true, tickets: byClaims, handle: s.leases.PostRegistrations,
+			Query: inNS, Body: requiredBody, filtered: true, tickets: byClaims, devices: true, handle: s.leases.PostRegistrations,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathOwners, operation: access.OpFind, Kind: Read,
@@ -379,19 +380,19 @@ func (s *Server) routeTable() []Route {
 
 		{
 			Method: http.MethodPost, Path: pathMessages, operation: access.OpSend, Kind: Write,
-			Query: inNS, Body: requiredBody, Loop: hotMessage, id: params.IsID, handle: s.mail.PostMessage,
+			Query: inNS, Body: requiredBody, Loop: hotMessage, id: params.IsID, devices: true, handle: s.mail.PostMessage,
 		},
 		{
 			Method: http.MethodPost, Path: pathWaiting, operation: access.OpSend, Kind: Write,
-			Query: inNS, Body: requiredBody, id: params.IsOwner, tickets: byClaims, handle: s.mail.PostOwnerMessage,
+			Query: inNS, Body: requiredBody, id: params.IsOwner, tickets: byClaims, devices: true, handle: s.mail.PostOwnerMessage,
 		},
 		{
 			Method: http.MethodGet, Path: pathWaiting, operation: access.OpReadWaiting, Kind: Read,
-			Query: slices.Concat(inNS, freshness, paged), id: params.IsOwner, handle: s.mail.GetWaiting,
+			Query: slices.Concat(inNS, freshness, paged), id: params.IsOwner, devices: true, handle: s.mail.GetWaiting,
 		},
 		{
 			Method: http.MethodGet, Path: pathWaiting + slashMsg, operation: access.OpReadWaiting, Kind: Read,
-			Query: slices.Concat(inNS, freshness), id: params.IsOwner, message: true, handle: s.mail.GetOwnerMessage,
+			Query: slices.Concat(inNS, freshness), id: params.IsOwner, message: true, devices: true, handle: s.mail.GetOwnerMessage,
 		},
 		{
 			Method: http.MethodDelete, Path: pathWaiting + slashMsg, operation: access.OpCancel, Kind: Write,
@@ -403,31 +404,31 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: pathMessages, operation: access.OpReceive, Kind: Read,
-			Query: slices.Concat(inNS, freshness, []string{params.After, params.Limit, params.Wait, params.Peek}), id: params.IsID, tickets: ownID, response: later, handle: s.mail.GetMessages,
+			Query: slices.Concat(inNS, freshness, []string{params.After, params.Limit, params.Wait, params.Peek}), id: params.IsID, tickets: ownID, response: later, devices: true, handle: s.mail.GetMessages,
 		},
 		{
 			Method: http.MethodGet, Path: pathMessages + slashMsg, operation: access.OpReceive, Kind: Read,
-			Query: slices.Concat(inNS, freshness), id: params.IsID, message: true, tickets: ownID, response: short, handle: s.mail.GetMessage,
+			Query: slices.Concat(inNS, freshness), id: params.IsID, message: true, tickets: ownID, response: short, devices: true, handle: s.mail.GetMessage,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathMailboxes + slashID + "/ack", operation: access.OpAcknowledge, Kind: Write,
-			Query: inNS, Body: requiredBody, id: params.IsID, tickets: ownID, handle: s.mail.PostAck,
+			Query: inNS, Body: requiredBody, id: params.IsID, tickets: ownID, devices: true, handle: s.mail.PostAck,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathMailboxes + slashID + "/nack", operation: access.OpAcknowledge, Kind: Write,
-			Query: inNS, Body: requiredBody, id: params.IsID, tickets: ownID, handle: s.mail.PostNack,
+			Query: inNS, Body: requiredBody, id: params.IsID, tickets: ownID, devices: true, handle: s.mail.PostNack,
 		},
 		{
 			Method: http.MethodGet, Path: pathDead, operation: access.OpReadDead, Kind: Read,
-			Query: slices.Concat(inNS, freshness, paged), id: params.IsID, handle: s.mail.GetDeadLetters,
+			Query: slices.Concat(inNS, freshness, paged), id: params.IsID, devices: true, handle: s.mail.GetDeadLetters,
 		},
 		{
 			Method: http.MethodPost, Path: pathDead + slashMsg + "/requeue", operation: access.OpRequeue, Kind: Write,
-			Query: inNS, Body: emptyBody, id: params.IsID, message: true, handle: s.mail.PostRequeue,
+			Query: inNS, Body: emptyBody, id: params.IsID, message: true, devices: true, handle: s.mail.PostRequeue,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathMailboxes + slashID, operation: access.OpCountMail, Kind: Read,
-			Query: slices.Concat(inNS, freshness), id: params.IsID, tickets: ownID, response: short, handle: s.mail.GetMailbox,
+			Query: slices.Concat(inNS, freshness), id: params.IsID, tickets: ownID, response: short, devices: true, handle: s.mail.GetMailbox,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathMailboxes, operation: access.OpCountMail, Kind: Read,
@@ -443,7 +444,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathSession, operation: access.OpSession, Kind: Write,
-			tickets: byClaims, handle: s.sessions.GetSession,
+			tickets: byClaims, devices: true, handle: s.sessions.GetSession,
 		},
 
 		{
@@ -485,7 +486,7 @@ func (s *Server) routeTable() []Route {
 
 		{
 			Method: http.MethodPost, Path: wire.PathTokens, operation: access.OpManageTokens, Kind: Write,
-			Body: requiredBody, handle: s.admin.PostToken,
+			Query: inNS, Body: requiredBody, handle: s.admin.PostToken,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathTokens, operation: access.OpManageTokens, Kind: Read,
@@ -521,7 +522,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathAccess, operation: access.OpReadAccess, Kind: Read,
-			Query: freshness, Always: true, tickets: byClaims, response: short, handle: s.admin.GetAccess,
+			Query: freshness, Always: true, tickets: byClaims, response: short, devices: true, handle: s.admin.GetAccess,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathUnsecured, operation: access.OpReadUnsecured, Kind: Read,

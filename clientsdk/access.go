@@ -12,7 +12,8 @@ import (
 )
 
 // CreateToken creates a token. The answer is the only place that has its text. It needs the
-// role admin.
+// role admin. A token that names no namespace is bound to the client's, unless it is for an
+// operator, an admin or backups.
 //
 // CreateToken tries again only if the previous try certainly had no effect, so one call
 // creates at most one token. If the answer is lost, the error says so, and [Client.Tokens]
@@ -21,6 +22,9 @@ func (c *Client) CreateToken(ctx context.Context, token wire.NewToken) (wire.Cre
 	var created wire.CreatedToken
 	var unsure bool
 	k := transport.Call{Method: http.MethodPost, Path: wire.PathTokens, Unsure: &unsure}
+	if ns := c.transport.Namespace; ns != "" && ns != wire.DefaultNS {
+		k.Query = url.Values{"ns": {ns}}
+	}
 	k.Check = func() bool { return created.ID != "" && created.Token != "" }
 	_, _, err := c.sendCall(ctx, k, token, &created)
 	if err != nil && unsure {

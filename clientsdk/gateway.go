@@ -387,12 +387,13 @@ func (g *Gateway) withoutForeignIDs(ctx context.Context, batch []*beat, timeout 
 		return nil
 	}
 	var services map[uint64]string
-	if len(access.Token.Services) > 0 {
+	if len(access.Token.Services) > 0 || access.Token.NoServices {
 		services = g.servicesOf(ctx, batch)
 	}
 	own := slices.DeleteFunc(slices.Clone(batch), func(b *beat) bool {
 		service := services[b.Epoch]
-		return !bindingCovers(access.Token.IDs, b.ID) || service != "" && !bindingCovers(access.Token.Services, service)
+		mayEnter := !access.Token.NoServices && bindingCovers(access.Token.Services, service)
+		return !bindingCovers(access.Token.IDs, b.ID) || service != "" && !mayEnter
 	})
 	if len(own) == len(batch) {
 		return nil

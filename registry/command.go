@@ -81,6 +81,7 @@ const (
 	kindJoin
 	kindDeleteMessage
 	kindForgetOwner
+	kindCreateDeviceToken
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -121,7 +122,7 @@ func (r *reader) command() Command {
 		return new(Requeue).decode(r, kind)
 	case kindSetRules:
 		return new(SetRules).decode(r, kind)
-	case kindCreateToken, kindCreateServiceToken:
+	case kindCreateToken, kindCreateServiceToken, kindCreateDeviceToken:
 		return new(CreateToken).decode(r, kind)
 	case kindRevokeToken:
 		return new(RevokeToken).decode(r, kind)

@@ -140,6 +140,9 @@ func TestNewCommandsNeedANewRulesLevel(t *testing.T) {
 		if kind == kindCreateServiceToken { // no valid encoding of this kind lacks services
 			c = &CreateToken{Token: Token{Services: []string{"pay"}}}
 		}
+		if kind == kindCreateDeviceToken { // likewise for recipients
+			c = &CreateToken{Token: Token{SendTo: []string{"backend"}}}
+		}
 		if c.rules() > LatestRules || kind > lastReleasedKind && c.rules() <= lastReleasedRules {
 			t.Errorf("%T has rules level %d: raise LatestRules in rules.go, and return that level from its method rules", c, c.rules())
 		}

@@ -38,7 +38,15 @@ type Token struct {
 	CreatedBy       string   // id of a token, or ""
 	RevokedAt       int64    // 0: it was not revoked
 	Services        []string // a further binding; empty: all. Of a ping key: the service, and then the tags, for its jobs
+	SendTo          []string // the recipients to which a device may send; empty: none
 }
+
+// NoService is the only element of Token.Services if the token may enter no service. It is the
+// service of the leases that have none, so every release that knows services enforces it.
+const NoService = ""
+
+// HasNoServices reports whether the token may enter no service.
+func (t *Token) HasNoServices() bool { return len(t.Services) == 1 && t.Services[0] == NoService }
 
 // IsBound reports whether the token is bound to namespaces, ids or services.
 func (t *Token) IsBound() bool { return (*policy.Token)(t).IsBound() }
@@ -52,7 +60,10 @@ func (t *Token) Expired(wall int64) bool { return (*policy.Token)(t).Expired(wal
 type CreateToken struct{ Token Token }
 
 func (c *CreateToken) rules() uint32 {
-	if len(c.Token.Services) > 0 {
+	switch {
+	case len(c.Token.SendTo) > 0:
+		return DeviceTokenRules
+	case len(c.Token.Services) > 0:
 		return ServiceTokenRules
 	}
 	return TokenRules
@@ -63,21 +74,30 @@ func (*CreateToken) effect() effect { return changesRecords }
 func (c *CreateToken) size() int {
 	t := &c.Token
 	return namedSize(t.ID, t.Name) + len(t.Role) + len(t.Hash) + len(t.CreatedBy) +
-		stringsSize(t.Namespaces) + stringsSize(t.IDs) + stringsSize(t.Services)
+		stringsSize(t.Namespaces) + stringsSize(t.IDs) + stringsSize(t.Services) + stringsSize(t.SendTo)
 }
 
 func (c *CreateToken) encode(dst []byte) []byte {
 	t := (*policy.Token)(&c.Token)
-	if len(t.Services) == 0 {
-		return t.Append(kindCreateToken.append(dst))
+
+	kind := kindCreateToken
+	switch {
+	case len(t.SendTo) > 0:
+		kind = kindCreateDeviceToken
+	case len(t.Services) > 0:
+		kind = kindCreateServiceToken
 	}
-	return record.AppendStrings(t.Append(kindCreateServiceToken.append(dst)), t.Services)
+	return t.AppendOptional(t.Append(kind.append(dst)))
 }
 
 func (*CreateToken) decode(r *reader, kind commandKind) Command {
 	c := &CreateToken{Token: Token(policy.ReadToken(&r.Reader))}
-	if kind == kindCreateServiceToken {
-		c.Token.Services = policy.ReadServices(&r.Reader)
+	switch kind {
+	case kindCreateServiceToken:
+		c.Token.Services = policy.ReadNonEmpty(&r.Reader)
+	case kindCreateDeviceToken:
+		c.Token.Services = r.Texts()
+		c.Token.SendTo = policy.ReadNonEmpty(&r.Reader)
 	}
 	return c
 }

@@ -23,6 +23,7 @@ const (
 
 // The roles of tokens. docs/operating/security.md says what each may do.
 const (
+	RoleDevice   = "device"
 	RoleReader   = "reader"
 	RoleService  = "service"
 	RoleGateway  = "gateway"
@@ -32,7 +33,7 @@ const (
 
 // Roles returns all roles.
 func Roles() []string {
-	return []string{RoleReader, RoleService, RoleGateway, RoleOperator, RoleAdmin}
+	return []string{RoleReader, RoleService, RoleDevice, RoleGateway, RoleOperator, RoleAdmin}
 }
 
 // Values of Problem.Reason.
@@ -64,31 +65,42 @@ const FirstTokenID = "first"
 // The limits of a NewToken.
 const (
 	MaxTokenName     = 64 // bytes
-	MaxTokenBindings = 16 // namespaces, and as many patterns of ids and of services
+	MaxTokenBindings = 16 // namespaces, and as many patterns of ids, of services and of recipients
 	MaxTokenLife     = 100 * 365 * 24 * time.Hour
 )
 
+// All stands for all namespaces, ids or services in a NewToken.
+const All = "*"
+
 // NewToken is the body of POST /v1/tokens.
 type NewToken struct {
-	Role       string   `json:"role"`
-	Name       string   `json:"name,omitempty"`       // says what the token is for
-	Namespaces []string `json:"namespaces,omitempty"` // empty: all
+	Role string `json:"role"`
+	Name string `json:"name,omitempty"` // says what the token is for
+	// Namespaces are the namespaces that the token may use, or All. Empty means the namespace of the
+	// request, but all for RoleOperator, RoleAdmin and Backup.
+	Namespaces []string `json:"namespaces,omitempty"`
 	// IDs are the ids that the token may write and whose mail it may read: exact ones, or
-	// prefixes that end in *. Empty means all, and is refused for RoleService.
+	// prefixes that end in *. Empty means all, and is refused for RoleService and RoleDevice.
 	IDs         []string `json:"ids,omitempty"`
 	ExpiresInMS int64    `json:"expires_in_ms,omitempty"` // 0: never
 	// Backup lets the token take backups, which hold all leases and mail, but not restore them. It
 	// needs RoleReader without bindings.
 	Backup bool `json:"backup,omitempty"`
 	// Services are the services whose leases the token may write: exact names, or prefixes that end
-	// in *. Empty means all. It may always write leases without a service.
+	// in *. Empty means none for RoleService and RoleDevice, and all for the other roles. A token may
+	// always write leases without a service.
 	Services []string `json:"services,omitempty"`
+	// SendTo are the ids and owners to which a token of RoleDevice may send: exact ones, or prefixes
+	// that end in *. Empty means none.
+	SendTo []string `json:"send_to,omitempty"`
 }
 
 // CreatedToken is the answer to POST /v1/tokens, the only one that has the token's text.
 type CreatedToken struct {
-	ID    string `json:"id"`
-	Token string `json:"token"`
+	ID         string   `json:"id"`
+	Token      string   `json:"token"`
+	Namespaces []string `json:"namespaces,omitempty"`  // that the token is bound to; empty: all
+	NoServices bool     `json:"no_services,omitempty"` // the token may enter no service
 }
 
 // Token describes a token. It holds nothing secret.
@@ -108,7 +120,9 @@ type Token struct {
 	// lasting admin token.
 	Warning string `json:"warning,omitempty"`
 
-	Services []string `json:"services,omitempty"` // see NewToken.Services
+	Services   []string `json:"services,omitempty"`    // that the token may enter; empty: all, unless NoServices
+	NoServices bool     `json:"no_services,omitempty"` // the token may enter no service
+	SendTo     []string `json:"send_to,omitempty"`     // see NewToken.SendTo
 
 	// UsedAt is when a client last sent the token to any node. It is set only in the list of tokens. A node forgets
 	// the uses when it restarts.

@@ -21,6 +21,7 @@ var (
 	OpEvict      = Operation{PermissionEvict, true} // the route of OpLeave, with evict=true
 	OpRelease    = Operation{PermissionRelease, true}
 	OpFind       = Operation{PermissionFind, false}
+	OpFindOwn    = Operation{PermissionFindOwn, false} // OpFind of one lease, for a device
 	OpWatch      = Operation{PermissionWatch, false}
 
 	OpManageIncidents = Operation{PermissionManageIncidents, true} // dismiss, silence and declare

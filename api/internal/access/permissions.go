@@ -16,6 +16,7 @@ import (
 // The permissions that roles grant.
 const (
 	PermissionFind       = "lease:read"
+	PermissionFindOwn    = "lease:read-own"
 	PermissionWatch      = "watch"
 	PermissionRegister   = "lease:grant"
 	PermissionRenew      = "lease:renew" // and update
@@ -59,7 +60,8 @@ const (
 
 var (
 	everyRole     = append(wire.Roles(), registry.BackupRole)
-	holderRoles   = []string{wire.RoleService, wire.RoleGateway, wire.RoleAdmin}
+	readerRoles   = []string{wire.RoleReader, wire.RoleService, wire.RoleGateway, wire.RoleOperator, wire.RoleAdmin, registry.BackupRole}
+	holderRoles   = []string{wire.RoleService, wire.RoleDevice, wire.RoleGateway, wire.RoleAdmin}
 	operatorRoles = []string{wire.RoleOperator, wire.RoleAdmin}
 	adminRoles    = []string{wire.RoleAdmin}
 )
@@ -70,11 +72,12 @@ var permissions = map[string]struct {
 	scope scope
 	roles []string
 }{
-	PermissionFind:       {scopeNamespace, everyRole},
-	PermissionWatch:      {scopeNamespace, everyRole},
+	PermissionFind:       {scopeNamespace, readerRoles},
+	PermissionFindOwn:    {scopeID, []string{wire.RoleDevice}},
+	PermissionWatch:      {scopeNamespace, readerRoles},
 	PermissionRegister:   {scopeID, holderRoles},
 	PermissionRenew:      {scopeID, holderRoles},
-	PermissionRenewBatch: {scopeNamespace, holderRoles}, // AuthorizeBatch checks the ids
+	PermissionRenewBatch: {scopeNamespace, []string{wire.RoleService, wire.RoleGateway, wire.RoleAdmin}}, // AuthorizeBatch checks the ids
 	PermissionLeave:      {scopeID, holderRoles},
 	PermissionDrain:      {scopeID, operatorRoles},
 	PermissionEvict:      {scopeID, operatorRoles},
@@ -84,15 +87,15 @@ var permissions = map[string]struct {
 
 	PermissionBan: {scopeAllIDs, []string{wire.RoleGateway, wire.RoleOperator, wire.RoleAdmin}}, // likewise
 
-	PermissionSend:        {scopeNamespace, holderRoles}, // AuthorizeSender checks the member from
+	PermissionSend:        {scopeNamespace, holderRoles}, // StampSender checks the member from
 	PermissionReceive:     {scopeID, holderRoles},
 	PermissionDeadLetters: {scopeID, holderRoles},
-	PermissionCountMail:   {scopeID, []string{wire.RoleService, wire.RoleGateway, wire.RoleOperator, wire.RoleAdmin}},
+	PermissionCountMail:   {scopeID, append([]string{wire.RoleOperator}, holderRoles...)},
 	PermissionManageMail:  {scopeAllIDs, operatorRoles}, // AuthorizeNamespace checks the namespace
 
 	PermissionSession:       {scopeNone, everyRole},
 	PermissionReadAccess:    {scopeNone, everyRole},
-	PermissionReadMetrics:   {scopeAllNamespaces, everyRole},
+	PermissionReadMetrics:   {scopeAllNamespaces, readerRoles},
 	PermissionReadCluster:   {scopeNone, operatorRoles}, // GetCluster leaves out other namespaces
 	PermissionReadUnsecured: {scopeAllNamespaces, operatorRoles},
 	PermissionBackup:        {scopeCluster, []string{registry.BackupRole, wire.RoleAdmin}},
@@ -146,12 +149,14 @@ func (t *knownToken) whyForbidden(permission, ns, id string) denial {
 		return t.roleLacks(permission, "admin, or one from rollcall token create --backup")
 	case !slices.Contains(p.roles, t.Role):
 		return t.roleLacks(permission, strings.Join(p.roles, " or "))
-	case p.scope == scopeCluster && t.IsBound(), p.scope == scopeAllNamespaces && len(t.Namespaces) > 0:
+	case p.scope == scopeCluster && t.IsBound():
 		return denial{text: "is bound to a part of the cluster, and " + permission + " concerns all of it: use a token without bindings"}
+	case p.scope == scopeAllNamespaces && len(t.Namespaces) > 0:
+		return denial{text: "is bound to a part of the cluster, and " + permission + " concerns all of it: use a token with --ns '*'"}
 	case p.scope == scopeAllIDs && !t.coversID(AnyID):
 		return t.boundToIDs(permission)
 	case (p.scope == scopeAllIDs || permission == PermissionRelease) && !t.coversService(AnyID, AnyService):
-		return t.boundToServices(permission)
+		return t.boundToServices(permission, AnyService)
 	case (p.scope == scopeID || p.scope == scopeNamespace) && !t.coversNamespace(ns):
 		return t.boundToNamespaces(ns)
 	case p.scope != scopeID || t.coversID(id):
@@ -184,7 +189,7 @@ func (t *knownToken) roleLacks(permission, otherRoles string) denial {
 
 func (t *knownToken) boundToNamespaces(other string) denial {
 	return denial{
-		text:    fmt.Sprintf("is bound to the namespaces %s: use another token for %s", strings.Join(t.Namespaces, ", "), problem.Quote(other)),
+		text:    fmt.Sprintf("is bound to the namespaces %s: use another token for %[2]s, created with --ns %[2]s", strings.Join(t.Namespaces, ", "), problem.Quote(other)),
 		subcode: wire.SubcodeBoundToNamespaces,
 	}
 }
@@ -309,8 +314,8 @@ func (c Caller) Sender(from string) string {
 	return ""
 }
 
-// AuthorizeSender refuses a message that is sent in the name of a foreign id.
-func (g *Guard) AuthorizeSender(who Caller, ns, from string) error {
+// authorizeSender refuses a message that is sent in the name of a foreign id.
+func (g *Guard) authorizeSender(who Caller, ns, from string) error {
 	if who.Token == nil || from == "" || who.Token.coversID(from) {
 		return nil
 	}

@@ -35,9 +35,16 @@ func (t *knownToken) coversService(id, service string) bool {
 	return slices.ContainsFunc(t.Services, func(pattern string) bool { return MatchesID(pattern, service) })
 }
 
-func (t *knownToken) boundToServices(other string) denial {
+// boundToServices returns the denial of a request that needs a service, which may be AnyService.
+func (t *knownToken) boundToServices(request, service string) denial {
+	has := "is bound to the services " + strings.Join(t.Services, ", ")
+	if t.HasNoServices() {
+		has = "names no service"
+	}
+
+	cure := "--service " + problem.Quote(service)
 	return denial{
-		text:    fmt.Sprintf("is bound to the services %s: use another token for %s", strings.Join(t.Services, ", "), other),
+		text:    fmt.Sprintf("%s: use another token for %s, created with %s", has, request, cure),
 		subcode: wire.SubcodeBoundToServices,
 	}
 }
@@ -55,7 +62,7 @@ func (g *Guard) AuthorizeService(who Caller, permission, ns, id, service string)
 	if service == AnyService {
 		other = "a change that concerns all services"
 	}
-	return g.forbid(who, permission, ns, id, who.Token.boundToServices(other))
+	return g.forbid(who, permission, ns, id, who.Token.boundToServices(other, service))
 }
 
 // AuthorizeEpoch refuses a command for an epoch in a foreign service. The service of an epoch never

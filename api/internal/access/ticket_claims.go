@@ -188,8 +188,10 @@ func (c Caller) SeesDevices(owner string) bool {
 // AuthorizeRecipient checks the owner or the service to which a message is sent.
 func (g *Guard) AuthorizeRecipient(who Caller, ns, owner, service string) error {
 	switch t := who.ticket(); {
+	case t == nil && owner == "":
+		return g.RefuseDevice(who, PermissionSend, ns, "messages to a service")
 	case t == nil:
-		return nil
+		return g.AuthorizeSendTo(who, ns, owner)
 	case t.Listen.Has(service) && !t.Join.Has(service):
 		return g.forbid(who, PermissionSend, ns, service, denial{text: "may only listen in " + problem.Quote(service) + ": sending needs the claim join"})
 	case service != "" && !t.Join.Has(service):
@@ -215,13 +217,13 @@ func (c Caller) VisibleDelivery(owner string, online bool, d wire.Delivered) wir
 	return d
 }
 
-// StampSender is AuthorizeSender for a message to an owner or a service, which a ticket may send.
-// It returns the sender: the owner of a ticket, or else from.
+// StampSender checks the from of a message, and returns the sender: the owner of a ticket, the id
+// of a device that names none, or else from.
 func (g *Guard) StampSender(who Caller, ns, from string) (string, error) {
 	t := who.ticket()
 	switch {
 	case t == nil:
-		return from, g.AuthorizeSender(who, ns, from)
+		return cmp.Or(from, who.defaultSender()), g.authorizeSender(who, ns, from)
 	case cmp.Or(from, t.Owner) != t.Owner:
 		return "", g.forbid(who, PermissionSend, ns, AnyID, denial{text: "is for the owner " + t.Owner + " (claim sub): leave from out"})
 	}

@@ -71,6 +71,9 @@ func (s *Service) admitRegistration(ctx context.Context, l *Registration, f *par
 	if lock.Name != "" && l.Who.HasTicket() {
 		return nil, s.Access.RefuseTicket(l.Who, access.PermissionRegister, "locks")
 	}
+	if lock.Name != "" && l.Who.IsDevice() {
+		return nil, s.Access.RefuseDevice(l.Who, access.PermissionRegister, l.NS, "locks")
+	}
 	if l.MadeID && lock.Name != "" {
 		l.ID = lock.Name + ":" + l.ID
 	} else if l.MadeID {

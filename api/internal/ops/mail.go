@@ -25,10 +25,15 @@ func (s *Service) SendMessage(ctx context.Context, who access.Caller, ns, to str
 	if err := s.Access.RefuseTicket(who, access.PermissionSend, "messages to an id instead of an owner or a service"); err != nil {
 		return wire.Sent{}, err
 	}
-	if err := s.Access.AuthorizeSender(who, ns, c.Body.From); err != nil {
+	if err := s.Access.AuthorizeSendTo(who, ns, to); err != nil {
 		return wire.Sent{}, err
 	}
-	if err := s.admitOrder(who, &c); err != nil {
+	from, err := s.Access.StampSender(who, ns, c.Body.From)
+	if err != nil {
+		return wire.Sent{}, err
+	}
+	c.Body.From = from
+	if err := s.admitOrder(who, ns, &c); err != nil {
 		return wire.Sent{}, err
 	}
 	c.NS, c.ID = ns, to
@@ -58,7 +63,7 @@ func (s *Service) DeliverMessage(ctx context.Context, who access.Caller, ns, own
 		return wire.Delivered{}, err
 	}
 	m.Body.From = from
-	if err := s.admitOrder(who, &m); err != nil {
+	if err := s.admitOrder(who, ns, &m); err != nil {
 		return wire.Delivered{}, err
 	}
 	c := &registry.Deliver{
@@ -76,12 +81,14 @@ func (s *Service) DeliverMessage(ctx context.Context, who access.Caller, ns, own
 	return who.VisibleDelivery(owner, online, render.Delivered(c.Message, &result)), nil
 }
 
-// admitOrder refuses strict from a ticket, whose holder could block other people's mailboxes with it.
-func (s *Service) admitOrder(who access.Caller, m *registry.Send) error {
+// admitOrder refuses strict from a ticket or a device, whose holder could block other people's mailboxes with it.
+func (s *Service) admitOrder(who access.Caller, ns string, m *registry.Send) error {
 	if !m.Strict {
 		return nil
 	}
-	return s.Access.RefuseTicket(who, access.PermissionSend, "strict messages")
+
+	const what = "strict messages"
+	return cmp.Or(s.Access.RefuseTicket(who, access.PermissionSend, what), s.Access.RefuseDevice(who, access.PermissionSend, ns, what))
 }
 
 // refusedDelivery returns the problem for a Deliver that this node has applied, or nil.

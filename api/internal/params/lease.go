@@ -156,35 +156,3 @@ func metaComplaint(m codec.Member) string {
 	}
 	return isMetaValue(m.Value.Text)
 }
-
-// NewToken takes the members of a wire.NewToken. Its complaints quote no value, since a
-// token may have been pasted into the wrong place.
-func (f *Members) NewToken(now time.Time) registry.Token {
-	role, ok := f.Text("role", isRole)
-	f.Require("role", ok)
-	t := registry.Token{Role: role, Namespaces: f.bindings("namespaces", IsName), IDs: f.bindings("ids", isIDPattern)}
-	t.Services = f.bindings("services", isServicePattern)
-	t.Name, _ = f.Text("name", isTokenName)
-	if role == wire.RoleService && len(t.IDs) == 0 {
-		f.Fail("ids", "a service token needs the ids that it may hold, such as web-1 or web-*; * allows all")
-	}
-	if backup, _ := f.TakeKind("backup", codec.Bool); backup.Text == "true" {
-		if t.Role = registry.BackupRole; role != wire.RoleReader || t.IsBound() {
-			f.Fail("backup", "a token for backups has the role reader and no bindings, because a backup has the whole cluster")
-		}
-	}
-	if ms, _ := f.integer("expires_in_ms", 0, uint64(wire.MaxTokenLife.Milliseconds())); ms > 0 {
-		t.ExpiresAt = now.UnixMilli() + int64(ms)
-	}
-	return t
-}
-
-// bindings takes the namespaces, the ids or the services of a token.
-func (f *Members) bindings(name string, ok Rule) []string {
-	v, _ := f.TakeKind(name, codec.List)
-	if len(v.List) > wire.MaxTokenBindings {
-		f.Fail(name, "%d are given: at most %d", len(v.List), wire.MaxTokenBindings)
-		return nil
-	}
-	return f.appendTexts(nil, name, v.List, ok)
-}

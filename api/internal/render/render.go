@@ -264,8 +264,15 @@ func Token(t *registry.Token, now time.Time) wire.Token {
 	if backup {
 		role = wire.RoleReader
 	}
+
+	services := t.Services
+	if t.HasNoServices() {
+		services = nil
+	}
+
 	return wire.Token{
-		ID: t.ID, Name: t.Name, Role: role, Backup: backup, State: state, Namespaces: t.Namespaces, IDs: t.IDs, Services: t.Services,
+		ID: t.ID, Name: t.Name, Role: role, Backup: backup, State: state, Namespaces: t.Namespaces, IDs: t.IDs,
+		Services: services, NoServices: t.HasNoServices(), SendTo: t.SendTo,
 		CreatedAt: wire.Time(t.CreatedAt), CreatedBy: t.CreatedBy, ExpiresAt: wire.Time(t.ExpiresAt), RevokedAt: wire.Time(t.RevokedAt),
 	}
 }

@@ -25,18 +25,26 @@ func (s *Admin) PostToken(ctx context.Context, r *exchange.Request) (exchange.Re
 		return exchange.Response{}, err
 	}
 	f := r.Members()
-	t := f.NewToken(time.Now())
+	t := f.NewToken(r.NS, time.Now())
 	if err := f.Done(); err != nil {
 		return exchange.Response{}, err
 	}
+	if t.Role == wire.RoleDevice {
+		if err := s.RequireRules(ctx, registry.DeviceTokenRules, "role"); err != nil {
+			return exchange.Response{}, err
+		}
+	}
+
 	credential := wire.NewCredential(s.Access.Pin)
 	t.ID, t.Hash, t.CreatedBy = credential.ID, credential.Hash(), r.Caller.TokenID()
 	err := s.commitToken(ctx, &registry.CreateToken{Token: t}, t.ID)
-	r.Audit("token_create", err, "subject", t.ID, "role", t.Role, "namespaces", t.Namespaces, "ids", t.IDs, "services", t.Services)
+	r.Audit("token_create", err, "subject", t.ID, "role", t.Role, "namespaces", t.Namespaces, "ids", t.IDs, "services", t.Services, "send_to", t.SendTo)
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	return exchange.Response{Status: http.StatusCreated, Body: wire.CreatedToken{ID: t.ID, Token: credential.Text()}}, nil
+
+	created := wire.CreatedToken{ID: t.ID, Token: credential.Text(), Namespaces: t.Namespaces, NoServices: t.HasNoServices()}
+	return exchange.Response{Status: http.StatusCreated, Body: created}, nil
 }
 
 // GetTokens lists the first token and then the stored ones, oldest first.

@@ -5,16 +5,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
-	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/textfile"
 )
@@ -27,80 +24,6 @@ func newTokenCmd() *cobra.Command {
 // clusterWide returns the flags of a command that works in no namespace.
 func clusterWide() command.Remote {
 	return command.Remote{Connection: command.Connection{ClusterWide: true}}
-}
-
-// tokenCreateCommand is rollcall token create.
-type tokenCreateCommand struct {
-	command.Remote
-	token   wire.NewToken
-	expires string
-}
-
-func newTokenCreateCmd() *cobra.Command {
-	c := tokenCreateCommand{Remote: clusterWide()}
-	cmd := c.Bind(&cobra.Command{
-		Use:   "create",
-		Short: "Create a token and print it; it cannot be shown again",
-		Long: `Create a token and print it. The cluster keeps only its hash, so it cannot be shown again. The roles:
-
-  reader    lists and watches the live leases
-  service   reader; holds the leases and reads the mail of its ids, and sends messages
-  gateway   service; kicks and bans people
-  operator  reader; evicts, drains, releases held leases and reads the cluster's status
-  admin     everything; tokens, backups and nodes only without --ns, --id and --service
-
-With --backup, a reader's token may also take backups, and so read all mail. It cannot restore.`,
-		Example: "  rollcall token create --role service --id 'web-*' --service web --expires 90d\n  rollcall token create --role reader --ns shop --name dashboard\n" +
-			"  rollcall token create --backup --name nightly",
-	}, c.createToken)
-	f := cmd.Flags()
-	f.StringVar(&c.token.Role, "role", "", "role of the token: "+strings.Join(wire.Roles(), ", "))
-	f.BoolVar(&c.token.Backup, "backup", false, "let the token take backups, but not restore them; implies --role reader")
-	f.StringVar(&c.token.Name, "name", "", "description of the token, shown by token list")
-	f.StringSliceVar(&c.token.IDs, "id", nil, "id that the token may write and whose mail it may read, or a prefix that ends in *; may be repeated (default: all)")
-	f.StringSliceVar(&c.token.Services, "service", nil, "service whose leases the token may write, or a prefix that ends in *; may be repeated (default: all)")
-	f.StringSliceVar(&c.token.Namespaces, "ns", nil, "namespace that the token is bound to; may be repeated (default: all, regardless of ROLLCALL_NS)")
-	f.StringVar(&c.expires, "expires", neverExpires, "time after which the token expires, such as 90d or 12h")
-	return cmd
-}
-
-func (c *tokenCreateCommand) createToken(cmd *cobra.Command, r *command.Client, _ []string) error {
-	if c.token.Backup && !cmd.Flags().Changed("role") {
-		c.token.Role = wire.RoleReader
-	}
-	if !slices.Contains(wire.Roles(), c.token.Role) {
-		return exit.Usagef("--role %q: want one of %s", c.token.Role, strings.Join(wire.Roles(), ", "))
-	}
-	// A shell variable that is not set must not make a token for everything.
-	for flag, values := range map[string][]string{"id": c.token.IDs, "ns": c.token.Namespaces, "service": c.token.Services} {
-		if cmd.Flags().Changed(flag) && (len(values) == 0 || slices.Contains(values, "")) {
-			return exit.Usagef("--%s is empty: give it a value, or leave it out for a token that is not bound", flag)
-		}
-	}
-	lifetime, err := parseLifetime(c.expires)
-	if err != nil {
-		return err
-	}
-	c.token.ExpiresInMS = command.CeilMilliseconds(lifetime)
-	created, err := r.CreateToken(cmd.Context(), c.token)
-	if err != nil {
-		return err
-	}
-	return c.Printf(cmd.OutOrStdout(), created, "%s\n", render.Printable(created.Token))
-}
-
-const neverExpires = "never"
-
-// parseLifetime parses a positive duration. It returns 0 for neverExpires only.
-func parseLifetime(text string) (time.Duration, error) {
-	if text == neverExpires {
-		return 0, nil
-	}
-	lifetime, err := flagparse.Duration(text)
-	if err != nil || lifetime <= 0 {
-		return 0, exit.Usagef("--expires %q: want a time such as 90d, 12h or 30m, or never", text)
-	}
-	return lifetime, nil
 }
 
 func newTokenListCmd() *cobra.Command {
@@ -118,14 +41,14 @@ func newTokenListCmd() *cobra.Command {
 func printTokens(w io.Writer, list *wire.Tokens, wide bool) error {
 	columns := []string{"ID", "NAME", "ROLE", "NAMESPACES", "IDS", "STATE", "EXPIRES"}
 	if wide {
-		columns = append(columns, "CREATED", "CREATED BY", "REVOKED", "SERVICES", "LAST USED")
+		columns = append(columns, "CREATED", "CREATED BY", "REVOKED", "SERVICES", "LAST USED", "SENDS TO")
 	}
 	t := render.NewTable(w, columns...)
 	for _, token := range list.Tokens {
 		cells := []string{
 			token.ID, token.Name, render.Role(&token), formatBinding(token.Namespaces), formatBinding(token.IDs), token.State,
 			cmp.Or(render.Minute(token.ExpiresAt), neverExpires), render.Minute(token.CreatedAt), token.CreatedBy, render.Minute(token.RevokedAt),
-			formatBinding(token.Services), formatUse(token.UsedAt, list.UsesComplete),
+			formatServices(&token), formatUse(token.UsedAt, list.UsesComplete), strings.Join(token.SendTo, ","),
 		}
 		t.AddRow(cells[:len(columns)]...)
 	}
@@ -143,6 +66,13 @@ func formatUse(at wire.Time, complete bool) string {
 }
 
 func formatBinding(values []string) string { return cmp.Or(strings.Join(values, ","), "*") }
+
+func formatServices(t *wire.Token) string {
+	if t.NoServices {
+		return "(none)"
+	}
+	return formatBinding(t.Services)
+}
 
 func newTokenRevokeCmd() *cobra.Command {
 	c := clusterWide()

@@ -13,7 +13,7 @@ const (
 	ticketKeySize   = 192
 )
 
-// Append appends a token without its services.
+// Append appends a token without the fields of AppendOptional.
 func (t *Token) Append(dst []byte) []byte {
 	dst = record.AppendString(record.AppendString(record.AppendString(dst, t.ID), t.Name), t.Role)
 	dst = record.AppendStrings(record.AppendStrings(append(dst, t.Hash[:]...), t.Namespaces), t.IDs)
@@ -29,13 +29,36 @@ func ReadToken(r *record.Reader) Token {
 	}
 }
 
-// ReadServices reads Token.Services, which is encoded only if it is not empty.
-func ReadServices(r *record.Reader) []string {
-	services := r.Texts()
-	if len(services) == 0 {
+// AppendOptional appends Services and SendTo, but no empty list at the end.
+func (t *Token) AppendOptional(dst []byte) []byte {
+	if len(t.Services)+len(t.SendTo) > 0 {
+		dst = record.AppendStrings(dst, t.Services)
+	}
+	if len(t.SendTo) > 0 {
+		dst = record.AppendStrings(dst, t.SendTo)
+	}
+	return dst
+}
+
+// readOptional reads what AppendOptional has appended at the end of a record.
+func (t *Token) readOptional(r *record.Reader) {
+	if r.Len() == 0 {
+		return
+	}
+
+	t.Services = r.Texts()
+	if r.Len() > 0 || len(t.Services) == 0 {
+		t.SendTo = ReadNonEmpty(r)
+	}
+}
+
+// ReadNonEmpty reads the last list of AppendOptional, which cannot be empty.
+func ReadNonEmpty(r *record.Reader) []string {
+	list := r.Texts()
+	if len(list) == 0 {
 		r.Fail()
 	}
-	return services
+	return list
 }
 
 // ReadHash reads the hash of a token.
@@ -47,10 +70,7 @@ func ReadHash(r *record.Reader) (hash [32]byte) {
 func (t *keptToken) record() []byte {
 	dst := append(make([]byte, 0, tokenRecordSize), record.Version)
 	dst = binary.AppendUvarint(t.Append(dst), t.forgetAt)
-	if len(t.Services) > 0 {
-		dst = record.AppendStrings(dst, t.Services)
-	}
-	return dst
+	return t.AppendOptional(dst)
 }
 
 func (t *keptToken) digest() uint64 { return digest.MixString(digest.SeedC, string(t.record())) }

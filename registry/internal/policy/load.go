@@ -49,9 +49,7 @@ func (s *Store) Load(kind record.Kind, key []byte, r record.Reader) (bool, error
 
 func (s *Store) loadToken(id string, r *record.Reader) error {
 	t := &keptToken{Token: ReadToken(r), forgetAt: r.Uvarint()}
-	if r.Len() > 0 {
-		t.Services = ReadServices(r)
-	}
+	t.readOptional(r)
 	if err := r.Err(); err != nil {
 		return err
 	}

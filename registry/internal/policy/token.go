@@ -36,6 +36,7 @@ type Token struct {
 	CreatedBy       string   // id of a token, or ""
 	RevokedAt       int64    // 0: it was not revoked
 	Services        []string // a further binding; empty: all
+	SendTo          []string // the recipients to which a device may send; empty: none
 }
 
 // IsBound reports whether the token is bound to namespaces, ids or services.
