@@ -48,7 +48,7 @@ func startClusters(t *testing.T) map[nodeFault]*cluster {
 		if fault == noFault {
 			size = 1 // idle nodes cost more CPU time than the drivers do
 		}
-		c.Cluster = clustertest.New(t, localcluster.Config{Binary: rollcall, Size: size}).Start()
+		c.Cluster = clustertest.New(t, localcluster.Config{Binary: rollcall, Size: size, Insecure: true}).Start() // behind proxies
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()

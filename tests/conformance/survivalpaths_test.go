@@ -43,6 +43,7 @@ func startPaths(t *testing.T, fault clusterFault, open, secured *faultyCluster) 
 	}
 	for _, n := range open.Nodes {
 		n.Args = append(n.Args, "--allowed-hosts", strings.Join(urls, ","))
+		n.Insecure = true
 	}
 	open.start(t, fault)
 	secured.start(t, fault)

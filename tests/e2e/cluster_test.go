@@ -28,6 +28,7 @@ type process struct {
 	args             []string
 	binary           string   // rollcall unless set
 	env              []string // beside that of the test
+	insecure         bool     // turns on the setting insecure
 	token            string   // with which clients come, by https; none and http unless set
 
 	child  *localcluster.Process
@@ -61,6 +62,7 @@ func (p *process) start() {
 	p.t.Helper()
 	node := localcluster.Node{
 		ID: p.id, Binary: cmp.Or(p.binary, rollcall), DataDir: p.dir, HTTP: p.http, Raft: p.raft, Gossip: p.goss, Args: p.args,
+		Insecure: p.insecure,
 	}
 	p.cmd = node.Command()
 	p.cmd.Env = append(p.cmd.Env, p.env...)

@@ -38,6 +38,7 @@ func TestConditionsAcrossRegions(t *testing.T) {
 			p := c[i]
 			p.child.Launch, p.http, p.raft, p.goss = h.Launch, h.Addr+":7700", h.Addr+":7701", h.Addr+":7702"
 			p.args = []string{"--bootstrap-expect", "3", "--join", hosts[0].Addr + ":7702"}
+			p.insecure = true
 		}
 		r := startTrial(t, c)
 		r.checkRecovery((*process).kill)

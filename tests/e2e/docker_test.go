@@ -183,7 +183,7 @@ func (c *compose) shuffleAddresses(t *testing.T) {
 	before := c.inspect("n2", format)
 	c.run("docker", "stop", c.container("n2"))
 	blocker := c.run("docker", "run", "--detach", "--rm", "--network", c.project+"_default", "--entrypoint", "/rollcall",
-		c.project+":test", "dev", "--http-addr", "127.0.0.1:0", "--data-dir", "/data")
+		c.project+":test", "dev", "--insecure", "--http-addr", "127.0.0.1:0", "--data-dir", "/data")
 	defer c.run("docker", "kill", blocker)
 	c.run("docker", "start", c.container("n2"))
 	if after := c.inspect("n2", format); after == before {

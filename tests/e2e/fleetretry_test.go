@@ -25,7 +25,7 @@ func TestTheFleetsRetriesRenew(t *testing.T) {
 	}
 
 	var heartbeats atomic.Int32
-	proxy := httputil.NewSingleHostReverseProxy(node)
+	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(node) }} // adds no X-Forwarded-For
 	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
 	proxy.ModifyResponse = func(res *http.Response) error {
 		if !strings.HasSuffix(res.Request.URL.Path, "/heartbeat") {

@@ -47,6 +47,7 @@ func newSite(t *testing.T) *site {
 		// resolv.conf cannot name a port, so the addresses keep the tests apart on port 53.
 		p.http = fmt.Sprintf("127.%d.%d.%d:%d", port>>8, port&0xff, i+1, port)
 		p.args = append(p.args, "--allowed-hosts", siteName, "--dns-addr", p.host()+":53", "--consul-addr", s.consulAddr(p))
+		p.insecure = true // has no effect once a test adds a secret
 	}
 	return s
 }

@@ -78,6 +78,7 @@ func startProxiedCluster(t *testing.T, mode, binary string, proxies int) proxied
 
 	for _, p := range c.cluster {
 		p.binary, p.args = binary, append(append(p.args, args...), "--allowed-hosts", strings.Join(hosts, ","))
+		p.insecure = mode == "open"
 		p.start()
 	}
 	c.awaitReady(t, 30*time.Second)

@@ -71,6 +71,7 @@ func newReaderSite(t *testing.T) *readerSite {
 	}
 	c := newCluster(t, 1, 1)
 	s.node = c[0]
+	s.node.insecure = true // for ticket keys
 	s.node.args = append(s.node.args, "--dns-addr", s.dnsAddr, "--consul-addr", s.consulAddr)
 	for _, k := range leaseKinds {
 		for _, ns := range []string{holdTrialOf(k).leaving, holdTrialOf(k).staying} {

@@ -26,7 +26,9 @@ func (s *site) httpRecipe(endpoint, seconds string) string {
 func (s *site) proxy(fault func(r *http.Request, deliver func())) string {
 	target, err := url.Parse(s.urls[0])
 	check(s.T, err)
-	node := httputil.NewSingleHostReverseProxy(target)
+
+	// Unlike NewSingleHostReverseProxy, this adds no X-Forwarded-For, which a node without a secret refuses.
+	node := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
 	if s.admin != "" {
 		roots := x509.NewCertPool()
 		roots.AppendCertsFromPEM([]byte(s.run("cat ca.pem")))

@@ -101,7 +101,7 @@ func startContest(t *testing.T, binary, self string) *contest {
 		h.LogFile = filepath.Join(dir, h.Name+".log")
 	}
 	c.cluster = clustertest.New(t, localcluster.Config{
-		Binary: binary, Dir: dir, Size: nodes,
+		Binary: binary, Dir: dir, Size: nodes, Insecure: true,
 		Place: func(i int, n *localcluster.Node) {
 			h := c.hosts[i]
 			n.Process, n.HTTP, n.Raft, n.Gossip = h.Process, h.Addr+":7700", h.Addr+":7701", h.Addr+":7702"

@@ -39,9 +39,10 @@ func (c *cluster) start() {
 }
 
 func (m *machine) startNode() *localcluster.Process {
-	return m.start("node", fmt.Sprintf(
+	command := fmt.Sprintf(
 		"rollcall server --node-id %s --data-dir %s/data --advertise %s --http-addr :7700 --raft-addr :7701 --gossip-addr :7702 "+
-			"--bootstrap-expect 3 --join %[4]s1,%[4]s2,%[4]s3 --allowed-hosts rollcall.example --dns-addr :8600", m.Name, m.Dir, m.Addr, subnet))
+			"--bootstrap-expect 3 --join %[4]s1,%[4]s2,%[4]s3 --allowed-hosts rollcall.example --dns-addr :8600", m.Name, m.Dir, m.Addr, subnet)
+	return m.start("node", command, "ROLLCALL_INSECURE=true") // the last release would refuse the flag
 }
 
 func (c *cluster) awaitReady() {

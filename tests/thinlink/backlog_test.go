@@ -84,7 +84,7 @@ func (r *trial) String() string {
 // drainBacklogs runs all trials. sizes are the sizes in bytes of each device's commands.
 func drainBacklogs(t testing.TB, sizes []int) (trials []*trial) {
 	t.Helper()
-	cluster := clustertest.New(t, localcluster.Config{Binary: rollcall, Size: 3}).Start()
+	cluster := clustertest.New(t, localcluster.Config{Binary: rollcall, Size: 3, Insecure: true}).Start()
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	must(t, cluster.WaitReady(ctx))

@@ -85,8 +85,10 @@ func startRoutes(t *testing.T) []route {
 		hosts = append(hosts, proxytest.URL(ports[program.Name]))
 	}
 
-	config := localcluster.Config{Binary: rollcall, Size: 3, Args: []string{"--allowed-hosts", strings.Join(hosts, ",")}}
+	config := localcluster.Config{Binary: rollcall, Size: 3}
 	open := clustertest.New(t, config).Start()
+
+	config.Args = []string{"--allowed-hosts", strings.Join(hosts, ",")}
 	closed := clustertest.New(t, config).Secure().Start()
 	token := "ROLLCALL_TOKEN=" + createToken(t, closed)
 

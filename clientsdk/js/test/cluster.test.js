@@ -4,7 +4,7 @@ import { backend, becomes, client, record, views } from './fixture.js';
 import { startCluster } from './nodes.js';
 
 test('a killed leader and a node that shuts down cause no leave and no lost event', async (t) => {
-  const nodes = await startCluster({ size: 3 });
+  const nodes = await startCluster({ size: 3, flags: ['--insecure'] });
   t.after(() => Promise.all(nodes.map((node) => node.kill())));
   const { ticket } = await backend(nodes[0]);
   const urls = nodes.map(({ url }) => url);

@@ -326,7 +326,7 @@ class World {
 }
 
 test(`everybody sees the desired state, and no false leave (SEED=${seed})`, async (t) => {
-  const nodes = await startCluster({ size: 3 });
+  const nodes = await startCluster({ size: 3, flags: ['--insecure'] });
   const urls = nodes.map(({ url }) => url);
   const worlds = Array.from({ length: process.env.WORLDS ?? 1 }, (_, i) => new World(`world ${i}`, urls));
   t.after(async () => {

@@ -30,6 +30,7 @@ func BenchmarkTraffic(b *testing.B) {
 	b.Run("rollcall", func(b *testing.B) {
 		c := startCluster(b, layout{size: 3, prepare: func(n *localcluster.Node) {
 			n.HTTP, n.Launch = fmt.Sprint(serversIP, ":", portOf(n.HTTP)), uplink.launchServer
+			n.Insecure = true
 		}})
 		f := startRollcallFleet(b, c, uplink)
 		f.measure(b, "rollcall", results)

@@ -28,14 +28,20 @@ type Node struct {
 	ID, Binary, DataDir string
 	HTTP, Raft, Gossip  string   // host:port
 	Args                []string // follow the flags for the fields above
+	Insecure            bool     // turns on the setting insecure
 }
 
 // Command returns the command that runs the node.
 func (n *Node) Command() *exec.Cmd {
-	return Command(n.Binary, append([]string{
+	cmd := Command(n.Binary, append([]string{
 		"server", "--node-id", n.ID, "--data-dir", n.DataDir,
 		"--http-addr", n.HTTP, "--raft-addr", n.Raft, "--gossip-addr", n.Gossip,
 	}, n.Args...)...)
+
+	if n.Insecure {
+		cmd.Env = append(cmd.Env, "ROLLCALL_INSECURE=true") // a release without the setting would refuse the flag
+	}
+	return cmd
 }
 
 // Start starts or restarts the node. It does not wait until the node is ready.
@@ -55,6 +61,9 @@ type Config struct {
 	Dir    string   // for data and logs; the caller creates and removes it
 	Size   int      // number of nodes, which are named n1, n2, …
 	Args   []string // further arguments of every node
+
+	// Insecure lets nodes without a secret listen beyond loopback, serve proxies and accept ticket keys.
+	Insecure bool
 
 	// Place, if set, gives node i its three addresses and may change its other fields.
 	// By default the nodes get reserved ports on loopback.
@@ -87,6 +96,7 @@ func New(cfg Config) (*Cluster, error) {
 		id := fmt.Sprint("n", i+1)
 		dir := filepath.Join(cfg.Dir, id)
 		n := &Node{Process: &Process{Name: id, LogFile: dir + ".log"}, ID: id, Binary: cfg.Binary, DataDir: dir}
+		n.Insecure = cfg.Insecure
 		if cfg.Place != nil {
 			cfg.Place(i, n)
 		} else if err := c.reserveAddrs(&n.HTTP, &n.Raft, &n.Gossip); err != nil {

@@ -37,7 +37,7 @@ func newCluster(l *lab.Lab, cfg config, ledger *ledger) (s *cluster, err error) 
 		program: cfg.program, settingsFile: l.Hosts[0].Dir + "/rollcall.yaml",
 	}
 	s.Cluster, err = localcluster.New(localcluster.Config{
-		Binary: cmp.Or(cfg.upgradeFrom, cfg.program), Size: len(l.Hosts),
+		Binary: cmp.Or(cfg.upgradeFrom, cfg.program), Size: len(l.Hosts), Insecure: true,
 		Args: []string{"--bootstrap-expect", voters, "--max-voters", voters, "--config", s.settingsFile},
 		Place: func(i int, n *localcluster.Node) {
 			h := l.Hosts[i]

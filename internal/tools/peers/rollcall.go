@@ -34,6 +34,7 @@ func startRollcallWith(ctx context.Context, b *bench, args ...string) (r *rollca
 	r = &rollcall{binary: b.driver, jsClient: b.jsClient}
 	r.cluster, err = localcluster.New(localcluster.Config{
 		Binary: b.rollcall, Dir: b.place.dir, Size: 3, Args: []string{"--log-level", "warn"},
+		Insecure: true, // the workloads with people add a ticket key
 		Place: func(i int, n *localcluster.Node) {
 			n.HTTP, n.Raft, n.Gossip = b.place.port(3*i), b.place.port(3*i+1), b.place.port(3*i+2)
 			r.hosts, r.processes = append(r.hosts, n.HTTP), append(r.processes, n.Process)

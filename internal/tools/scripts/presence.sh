@@ -12,7 +12,7 @@ while [ $# -gt 0 ]; do
 	search=$(test $# = 1 && echo true || echo false)
 	(
 		. "${0%/*}/nodes.sh"
-		cluster
+		cluster --insecure # the bench adds a ticket key
 		bench presence --people "$1" --duration "${DURATION:-60s}" --search="$search"
 	)
 	shift

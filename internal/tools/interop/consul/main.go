@@ -111,7 +111,8 @@ type backend struct {
 func (b *backend) consulAddr() string { return localcluster.Loopback(b.Ports.Server) }
 
 func (b *backend) startSharedNode(ctx context.Context) error {
-	err := b.start("dev", "--http-addr", localcluster.Loopback(0), "--consul-node", b.NodeName, "--consul-addr", b.consulAddr())
+	// Requests come through this program's proxy.
+	err := b.start("dev", "--insecure", "--http-addr", localcluster.Loopback(0), "--consul-node", b.NodeName, "--consul-addr", b.consulAddr())
 	if err != nil {
 		return err
 	}
