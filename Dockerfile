@@ -7,6 +7,7 @@ ARG BUILDER_IMAGE=golang:1.26.10
 
 FROM scratch AS runtime
 USER 65532:65532
+# These addresses are beyond loopback, so a node needs ROLLCALL_SECRET_FILE or ROLLCALL_INSECURE=true.
 ENV ROLLCALL_DATA_DIR=/data \
     ROLLCALL_HTTP_ADDR=:7700 \
     ROLLCALL_RAFT_ADDR=:7701 \

@@ -5,6 +5,7 @@ version: "2.4"
 x-secured: &secured
   environment:
     ROLLCALL_SECRET_FILE: /secret/cluster.secret
+    ROLLCALL_INSECURE: "false"
   volumes: ["secret:/secret:ro"]
 
 services:

@@ -7,6 +7,8 @@ version: "2.4"
 x-environment: &environment
   ROLLCALL_BOOTSTRAP_EXPECT: "3"
   ROLLCALL_JOIN: n1,n2,n3
+  # No secret, so the ports below are published only on loopback. compose.secured.yaml adds a secret.
+  ROLLCALL_INSECURE: "true"
   ROLLCALL_LOG_FORMAT: json
   # A removed node that exited would be restarted forever.
   ROLLCALL_WHEN_REMOVED: wait

@@ -13,12 +13,14 @@ services:
       retries: 2
       start_period: 30s
 
-  rollcall: # one node without tokens, for a trial
+  rollcall: # one node without tokens, for a trial, and so published only on loopback
     image: ${ROLLCALL_IMAGE:-rollcall:local}
     command: server --node-id n1 --advertise rollcall --dashboard-url http://localhost:7700
     restart: always
     labels: [rollcall.enable=false]
-    environment: [ROLLCALL_NOTIFY] # the receivers of alerts, such as slack=URL, from your shell or .env
+    environment:
+      - ROLLCALL_INSECURE=true
+      - ROLLCALL_NOTIFY # the receivers of alerts, such as slack=URL, from your shell or .env
     volumes: ["rollcall:/data"]
     ports: ["127.0.0.1:7700:7700"]
   agent: # containers reach it at agent:8500 (Consul API) and 10.86.0.2:8600 (DNS)
