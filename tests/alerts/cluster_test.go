@@ -54,7 +54,7 @@ func startSecuredCluster(t *testing.T, job, dir string) *cluster {
 		"--backup-dir", t.TempDir(), "--backup-interval", "1m", "--max-attempts", "1")
 	c.targets = c.Secure().Start().Addrs()
 	write(t, filepath.Join(dir, "ca.pem"), c.CA)
-	write(t, filepath.Join(dir, "reader.token"), c.run(t, "token", "create", "--role", "reader", "--expires", "90d"))
+	write(t, filepath.Join(dir, "reader.token"), c.run(t, "token", "create", "--role", "reader", "--ns", "*", "--expires", "90d"))
 	return c
 }
 

@@ -3,6 +3,7 @@
 package e2e_test
 
 import (
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -43,6 +44,34 @@ func TestSecuredContainers(t *testing.T) {
 	if left := c.run("docker", "volume", "ls", "--quiet", "--filter", "name="+c.project); left != "" {
 		t.Errorf("make down leaves volumes: %s", left)
 	}
+}
+
+// TestImageNeedsASecret tries the image without settings, and then starts it as containers.md says.
+func TestImageNeedsASecret(t *testing.T) {
+	c := newCompose(t)
+	image := c.project + ":test"
+	check := exec.Command("docker", "run", "--rm", image, "server", "--check-config")
+	if out, err := check.CombinedOutput(); err == nil || !strings.Contains(string(out), "--insecure") {
+		t.Errorf("without settings: got %v and %q, want a refusal that names --insecure", err, out)
+	}
+
+	steps := readConsole(t, c.root+"/docs/operating/containers.md", "The image")[0]
+	ownNames := strings.NewReplacer("rollcall:local", image, "rollcall-", c.project+"-", "-p 7700", "-p 127.0.0.1:7700")
+	for i := range steps {
+		steps[i].command = ownNames.Replace(steps[i].command)
+	}
+	t.Cleanup(func() {
+		c.run("docker", "rm", "--force", c.project+"-1")
+		c.run("docker", "volume", "rm", c.project+"-data", c.project+"-secret")
+	})
+	paste(t, "", steps)
+
+	token := c.run("sh", "-c", steps[len(steps)-1].command)
+	eventually(t, patience, "the node admits its admin", func() bool {
+		list := exec.Command(rollcall, "token", "list", "--addr", "127.0.0.1:7700")
+		list.Env = []string{"ROLLCALL_TOKEN=" + token}
+		return list.Run() == nil
+	})
 }
 
 // addDNSToSecuredNodes runs the command at the top of compose.dns.yaml, with the Compose of make.
