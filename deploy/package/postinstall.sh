@@ -15,11 +15,38 @@ done
 booted() { [ -d /run/systemd/system ]; }
 ! booted || systemctl daemon-reload || true
 
+unit_property() { systemctl show --value --property "$1" rollcall.service; }
+
+# Prints the unit's variables that decide who may reach the node, one on each line.
+unit_variables() {
+	{
+		unit_property Environment | tr ' ' '\n'
+		unit_property EnvironmentFiles | cut -d ' ' -f 1 | xargs -r grep -hs '^ROLLCALL_'
+	} | tr -d "\"'" | grep -E '^ROLLCALL_(INSECURE|SECRET_FILE|SECRET_MODE|ALLOWED_HOSTS|[A-Z]+_ADDR)='
+}
+
+# Checks the settings that a restart would use. A drop-in may have added variables or flags.
+check_config() (
+	set -f
+	flags=$(unit_property ExecStart | sed -n 's|.* argv\[\]=/usr/bin/rollcall server \([^;$]*\) ; .*|\1|p')
+
+	IFS='
+'
+	for variable in $(unit_variables); do
+		export "${variable?}"
+	done
+	unset IFS
+
+	# shellcheck disable=SC2086 # a list
+	/usr/bin/rollcall server ${flags:---config /etc/rollcall/rollcall.yaml} --check-config >/dev/null
+)
+
 # An installation starts nothing: a new node would bootstrap a cluster of its own.
 if ! $upgrade || ! booted || ! systemctl --quiet is-active rollcall.service; then
 	echo 'rollcall is not started. Edit /etc/rollcall/rollcall.yaml, then run: systemctl enable --now rollcall'
-elif ! /usr/bin/rollcall server --config /etc/rollcall/rollcall.yaml --check-config >/dev/null; then
-	echo 'rollcall still runs the previous version. Correct /etc/rollcall/rollcall.yaml, then run: systemctl restart rollcall' >&2
+elif ! check_config; then
+	echo 'rollcall still runs the previous version, and would stay down after a restart or a reboot.' >&2
+	echo 'Correct /etc/rollcall/rollcall.yaml, then run: systemctl restart rollcall' >&2
 else
 	# Debian's wrapper obeys policy-rc.d, with which an operator can forbid restarts.
 	"$(command -v deb-systemd-invoke || echo systemctl)" try-restart rollcall.service ||

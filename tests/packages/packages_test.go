@@ -74,6 +74,7 @@ func TestPackages(t *testing.T) {
 		{"a wrong setting is not retried", m.misconfigure},
 		{"a directory outside the sandbox is refused", m.leaveSandbox},
 		{"an upgrade restarts and keeps data and settings", m.upgrade},
+		{"an upgrade restarts an open node only if it says insecure", m.upgradeOpenNode},
 		{"the agent registers a file, and stays listed through an upgrade", m.runAgent},
 		{"removal and purge keep the data", m.purge},
 		{"the rpm does the same", m.cycleRPM},
@@ -220,6 +221,28 @@ func (m *machine) upgrade(t *testing.T) {
 	m.expect(t, "systemctl stop rollcall; dpkg --install /next.deb", "rollcall is not started")
 	m.expectProperty(t, "ActiveState", "inactive")
 	m.run(t, "systemctl start rollcall")
+}
+
+// upgradeOpenNode opens the running node to other machines in each way that a unit allows.
+func (m *machine) upgradeOpenNode(t *testing.T) {
+	const dropIn = "/etc/systemd/system/rollcall.service.d/open.conf"
+	upgradeWith := func(lines string) string {
+		return `printf '[Service]\n` + lines + `\n' >` + dropIn + "; dpkg --install /next.deb"
+	}
+	m.run(t, `echo 'ROLLCALL_HTTP_ADDR=":7700"' >/open.env`)
+
+	pid := m.property(t, "MainPID")
+	for _, lines := range []string{
+		"Environment=ROLLCALL_HTTP_ADDR=:7700",
+		"EnvironmentFile=/open.env",
+		`ExecStart=\nExecStart=/usr/bin/rollcall server --config ` + config + " --http-addr :7700",
+	} {
+		m.expect(t, upgradeWith(lines), "insecure")
+		m.expectProperty(t, "MainPID", pid)
+	}
+
+	m.expectRestart(t, upgradeWith(`EnvironmentFile=/open.env\nEnvironment=ROLLCALL_INSECURE=true`))
+	m.run(t, "rm "+dropIn+"; systemctl daemon-reload; systemctl restart rollcall")
 }
 
 // runAgent leaves the agent running, for purge to stop.
