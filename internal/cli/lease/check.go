@@ -24,7 +24,7 @@ func parseChecks(checks []string) (clientsdk.Probe, error) {
 	for _, check := range checks {
 		p, err := probe.ParseFlag(check)
 		if err != nil {
-			return nil, exit.Usagef("check %q: %v", check, err)
+			return nil, exit.Usagef("--check: %v", err) // the URL may have a password
 		}
 		probes = append(probes, p)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/cmdline"
 )
 
 // longWait is the default of --wait with --once or --heartbeat. It outlasts the reboot of a node.
@@ -152,6 +153,10 @@ func (c *pingCommand) measure(ctx context.Context, id string, run *wire.RunRepor
 
 	var lost error
 	run.Output, lost = output.drain(ctx)
+	if result.Code != 0 { // a wrapper such as timeout names the command that it cannot start
+		run.Output = cmdline.Hide(run.Output, c.args)
+	}
+
 	switch {
 	case c.stopSignal != 0:
 		c.fail("stopped by " + signalName(c.stopSignal))
