@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -44,8 +43,8 @@ func printSettings(w io.Writer, flags *pflag.FlagSet) error {
 	flags.VisitAll(func(f *pflag.Flag) {
 		if IsSetting(f.Name) {
 			value := cmp.Or(f.Value.String(), "-")
-			if strings.Contains(value, secret.Prefix) { // given by mistake instead of its file
-				value = "(a secret)"
+			if f.Value.Type() != receiverKind { // receivers hide their own secrets, and have mail addresses
+				value = secret.Redact(value)
 			}
 			rows = append(rows, row{f.Name, render.Printable(value), render.Printable(settingSource(f))})
 		}

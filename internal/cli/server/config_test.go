@@ -112,6 +112,20 @@ func TestCheckConfig(t *testing.T) {
 	}
 }
 
+func TestCheckConfigHidesCredentials(t *testing.T) {
+	const key = "hushhushhushhushhushhush"
+	out, errOut := rollcall.Run(t, exit.Usage, "server", "--check-config", "--node-id", "n1", "--data-dir", t.TempDir(),
+		"--secret-file", "rcsecret_"+key, "--tls-key", "rc_first_"+key, "--dashboard-url", "https://ops:"+key+"@example.com",
+		"--notify", "email=smtp://u:"+key+"@example.com,label=team:db,from=a@example.com,to=b@example.com")
+
+	if strings.Contains(out+errOut, key) {
+		t.Errorf("got\n%s%s\nwant no credential", out, errOut)
+	}
+	if want := "label=team:db,from=a@example.com"; !strings.Contains(out, want) {
+		t.Errorf("got\n%s\nwant the receiver with %s", out, want)
+	}
+}
+
 // readReference reads a page of the reference.
 func readReference(t *testing.T, name string) string {
 	t.Helper()
