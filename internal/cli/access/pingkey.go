@@ -50,7 +50,7 @@ func newPingKeyCreateCmd() *cobra.Command {
 		}
 		// The URL leaves the key out, because standard error often goes to a log.
 		fmt.Fprintf(cmd.ErrOrStderr(), "Key %s is shown only once. Use it as KEY in %s%s/KEY/%s\n", created.ID, credentials.Endpoints()[0], wire.PathPing, job)
-		return c.Printf(cmd.OutOrStdout(), body, "%s\n", created.Key)
+		return c.Printf(command.Private(cmd, cmd.OutOrStdout()), body, "%s\n", created.Key)
 	})
 	cmd.Flags().StringVar(&key.Name, "name", "", "description of the key, shown by ping-key list")
 	cmd.Flags().StringVar(&key.Service, "service", "", "service for the key's jobs, unless they have one")

@@ -4,10 +4,8 @@ package access
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
-	"runtime"
 
 	"github.com/spf13/cobra"
 
@@ -24,15 +22,10 @@ func Commands() []*cobra.Command {
 	return []*cobra.Command{newSecretCmd(), newTokenCmd(), newTicketKeyCmd(), newPingKeyCmd(), newKickCmd(), newBanCmd()}
 }
 
-// privateMode is the mode of a file with a new secret.
-const privateMode fs.FileMode = 0o600
-
 func newSecretCmd() *cobra.Command {
 	show := command.Group(&cobra.Command{Use: "show", Short: "Print the CA certificate or the first admin token of a secret, without contacting a node"},
-		newSecretShowCmd("ca", "Print the cluster's CA certificate, for curl, browsers and proxies", (*secret.Keys).CAPEM),
-		newSecretShowCmd("admin-token", "Print the first admin token", func(keys *secret.Keys) []byte {
-			return []byte(keys.AdminTokens()[0].Text() + "\n")
-		}),
+		newSecretShowCmd("ca", "Print the cluster's CA certificate, for curl, browsers and proxies", printCA),
+		newSecretShowCmd("admin-token", "Print the first admin token", printAdminToken),
 	)
 	return command.Group(&cobra.Command{Use: "secret", Short: "Generate the secret that secures a cluster, and show the credentials derived from it"}, newSecretNewCmd(), show)
 }
@@ -58,7 +51,7 @@ full access. If standard output is a file, that file gets mode 0600.`,
 			} else if cmd.Flags().Changed("out") {
 				return createSecretFile(flagparse.ExpandHome(path), line)
 			}
-			if err := makePrivate(out); err != nil {
+			if err := command.MakePrivate(cmd, out); err != nil { // a node would refuse the file
 				return fmt.Errorf("set mode 0600 on standard output: %w; create the file with --out", err)
 			}
 			return render.PrintText(out, line)
@@ -68,26 +61,12 @@ full access. If standard output is a file, that file gets mode 0600.`,
 	return cmd
 }
 
-// makePrivate sets privateMode if w is a regular file. A shell creates the file of a
-// redirection readable by everybody, and a node refuses such a secret.
-func makePrivate(w io.Writer) error {
-	file, ok := render.FileOf(w)
-	if !ok || runtime.GOOS == "windows" {
-		return nil
-	}
-	info, err := file.Stat()
-	if err != nil || !info.Mode().IsRegular() {
-		return err
-	}
-	return file.Chmod(privateMode)
-}
-
 // createSecretFile writes a new file, and leaves none behind if that fails.
 func createSecretFile(path string, line []byte) error {
 	if path == "" {
 		return exit.Usagef("--out is empty: name a file, or leave it out for standard output")
 	}
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, privateMode)
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, command.PrivateMode)
 	if errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("%s exists, and a cluster may depend on it: name another file", path)
 	}
@@ -101,7 +80,7 @@ func createSecretFile(path string, line []byte) error {
 	return nil
 }
 
-func newSecretShowCmd(use, short string, derive func(*secret.Keys) []byte) *cobra.Command {
+func newSecretShowCmd(use, short string, show func(*cobra.Command, *secret.Keys) error) *cobra.Command {
 	var file secretFile
 	cmd := &cobra.Command{
 		Use:     use,
@@ -112,11 +91,20 @@ func newSecretShowCmd(use, short string, derive func(*secret.Keys) []byte) *cobr
 			if err != nil {
 				return err
 			}
-			return render.PrintText(cmd.OutOrStdout(), derive(keys))
+			return show(cmd, keys)
 		},
 	}
 	file.addFlags(cmd)
 	return cmd
+}
+
+func printCA(cmd *cobra.Command, keys *secret.Keys) error {
+	return render.PrintText(cmd.OutOrStdout(), keys.CAPEM())
+}
+
+func printAdminToken(cmd *cobra.Command, keys *secret.Keys) error {
+	token := keys.AdminTokens()[0].Text()
+	return render.PrintText(command.Private(cmd, cmd.OutOrStdout()), []byte(token+"\n"))
 }
 
 // secretFile is the flag --secret-file of the commands that work without a node.

@@ -99,7 +99,7 @@ func (c *backupCommand) saveToFile(cmd *cobra.Command, r *command.Client, name s
 	defer body.Close()
 	size, _ := strconv.ParseInt(header.Get("Content-Length"), 10, 64)
 	if stream != nil {
-		return copyStream(cmd, stream, body, size)
+		return copyStream(cmd, command.Private(cmd, stream), body, size)
 	}
 	saved, err := backup.Save(cmd.Context(), name, func(w io.Writer) error { return copyStream(cmd, w, body, size) })
 	if err != nil {
@@ -127,6 +127,9 @@ func openStream(cmd *cobra.Command, name string) (io.WriteCloser, error) {
 type unclosed struct{ io.Writer }
 
 func (unclosed) Close() error { return nil }
+
+// Unwrap lets render.FileOf find the file.
+func (u unclosed) Unwrap() io.Writer { return u.Writer }
 
 // copyStream copies a stream of a known size and prints the progress.
 func copyStream(cmd *cobra.Command, w io.Writer, r io.Reader, size int64) error {

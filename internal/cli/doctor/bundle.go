@@ -90,11 +90,11 @@ func (c *doctorCommand) writeBundle(cmd *cobra.Command, e *examination, local []
 	switch _, isDescriptor := inherited.Descriptor(c.bundle.file); {
 	case err != nil:
 	case c.bundle.file == standardOutput:
-		err = a.write(cmd.OutOrStdout())
+		err = a.write(command.Private(cmd, cmd.OutOrStdout()))
 	case isDescriptor:
 		var f *os.File
 		if f, err = inherited.OpenFile(c.bundle.file, os.O_WRONLY, 0); err == nil {
-			err = errors.Join(a.write(f), f.Close())
+			err = errors.Join(a.write(command.Private(cmd, f)), f.Close())
 		}
 	default:
 		err = disk.WriteFile(c.bundle.file, func(f *os.File) error { return a.write(f) }, nil)

@@ -16,7 +16,7 @@ const ClearScreen = "\x1b[H\x1b[2J"
 // FileOf returns the file behind a reader or writer. It sees through one wrapper.
 func FileOf(w any) (*os.File, bool) {
 	if wrapper, ok := w.(interface{ Unwrap() io.Writer }); ok {
-		w = wrapper.Unwrap()
+		return FileOf(wrapper.Unwrap())
 	}
 	f, ok := w.(*os.File)
 	return f, ok
