@@ -152,7 +152,7 @@ func repinToken(cmd *cobra.Command, file *secretFile) error {
 		return exit.Usagef("the first admin token ends with its secret: rollcall secret show admin-token prints the token of the new secret")
 	}
 	credential.Pin = keys.Pin()
-	return render.PrintText(cmd.OutOrStdout(), []byte(credential.Text()+"\n"))
+	return render.PrintText(command.Private(cmd, cmd.OutOrStdout()), []byte(credential.Text()+"\n"))
 }
 
 func completeTokens(r *command.Client, cmd *cobra.Command, begin string) (ids []string) {

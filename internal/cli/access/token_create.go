@@ -84,7 +84,7 @@ func (c *tokenCreateCommand) createToken(cmd *cobra.Command, r *command.Client, 
 	}
 
 	command.Hint(cmd, func(context.Context) []string { return c.describeDefaults(created) })
-	return c.Printf(cmd.OutOrStdout(), created, "%s\n", render.Printable(created.Token))
+	return c.Printf(command.Private(cmd, cmd.OutOrStdout()), created, "%s\n", render.Printable(created.Token))
 }
 
 // describeDefaults names the bindings that the token has got without a flag.
