@@ -1,3 +1,5 @@
+import base64
+import json
 import ssl
 import subprocess
 import zlib
@@ -92,3 +94,18 @@ def test_bad_settings_are_refused_without_quoting_the_token(secured):
         with pytest.raises((ValueError, RollcallError)) as raised:
             Client(**settings)
         assert token[15:40] not in str(raised.value)
+
+
+def jwt(claims: object) -> str:
+    return "eyJhbGciOiJFZERTQSJ9." + base64.urlsafe_b64encode(json.dumps(claims).encode()).decode().rstrip("=") + ".c2ln"
+
+
+@pytest.mark.parametrize("audience", ["rollcall:default", ["app", "rollcall:chat"]])
+def test_ticket_is_refused_with_what_to_use(audience: object) -> None:
+    with pytest.raises(ValueError, match="token create --role device"):
+        Client(token=jwt({"aud": audience, "sub": "valve-7"}))
+
+
+@pytest.mark.parametrize("token", [jwt({"aud": "proxy"}), jwt({"sub": "rollcall:a"}), jwt([]), "a.b.c"])
+def test_token_for_a_proxy_is_no_ticket(token: str) -> None:
+    Client(token=token).close()

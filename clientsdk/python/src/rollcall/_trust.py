@@ -3,6 +3,7 @@
 import base64
 import functools
 import hashlib
+import json
 import os
 import re
 import ssl
@@ -31,12 +32,29 @@ def parse_token(text: str) -> Token:
     text = text.strip()
     if "rcsecret_" in text:
         raise ValueError("this is the secret of the nodes: rollcall secret show admin-token prints a token")
+    if _is_ticket(text):
+        raise ValueError(
+            "this is a ticket, and the Python client needs a token: for a device, "
+            "create one with rollcall token create --role device --id NAME"
+        )
     match = _TOKEN.fullmatch(text)
     if match and zlib.crc32(match[1].encode()) == int(match[3], 16):
         return Token(text, base64.b32decode(match[2] or "", casefold=True))
     if TOKEN_LIKE.search(text) or not re.fullmatch("[ -~]*", text):
         raise ValueError("the token is cut off or mistyped: copy the whole line that rollcall token create printed")
     return Token(text)
+
+
+def _is_ticket(text: str) -> bool:
+    """Report whether text is a JWT with rollcall as its audience, like ticket.IsTicket in Go."""
+    try:
+        _header, claims, _signature = text.split(".")
+        audience = json.loads(base64.urlsafe_b64decode(claims + "=="))["aud"]
+    except (ValueError, KeyError, TypeError):
+        return False
+
+    names = audience if isinstance(audience, list) else [audience]
+    return any(str(name).startswith("rollcall:") for name in names)
 
 
 class Credentials:
