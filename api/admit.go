@@ -1,6 +1,7 @@
 package api
 
 import (
+	"net/http"
 	"net/url"
 	"strings"
 
@@ -97,7 +98,9 @@ func (s *Server) authorizeRequest(ep *endpoint, r *exchange.Request) error {
 	if err := s.admitTicket(ep, r); err != nil {
 		return err
 	}
-	if r.Caller.IsDevice() && !ep.devices {
+
+	isDeviceCheck := r.Caller.IsDevice() && ep.isHealthCheck(r)
+	if r.Caller.IsDevice() && !ep.devices && !isDeviceCheck {
 		return s.service.Access.RefuseDevice(r.Caller, ep.Permission(), r.NS, ep.Method+" "+ep.Path)
 	}
 	if r.Caller.IsDevice() && op == access.OpFind {
@@ -106,13 +109,19 @@ func (s *Server) authorizeRequest(ep *endpoint, r *exchange.Request) error {
 
 	who := r.Caller // a copy, since a session must not keep ImplicitNS
 	who.ImplicitNS = who.Token != nil && r.HTTP.Header.Get(apipath.HeaderImplicitNS) == "true"
-	if t := who.Token; ep.filtered && t != nil {
+	if t := who.Token; t != nil && (ep.filtered || isDeviceCheck) {
 		return s.service.Access.Authorize(who, op, r.NS, t.OwnID())
 	}
 	if ep.leaseOf != nil {
 		return s.service.Access.Authorize(who, op, r.NS, ep.leaseOf(r.ID))
 	}
 	return s.service.Access.Authorize(who, op, r.NS, r.ID)
+}
+
+// isHealthCheck reports whether a request is the one whose headers tell the Go client if a node
+// has a leader. The handler gives a device only those headers.
+func (ep *endpoint) isHealthCheck(r *exchange.Request) bool {
+	return ep.Path == wire.PathAlive && r.HTTP.Method == http.MethodHead
 }
 
 // admitTicket applies the ticketRule of a route.

@@ -197,7 +197,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathLeases + slashID + "/history", operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness, paged), id: params.IsID, handle: s.lists.GetHistory,
+			Query: slices.Concat(inNS, freshness, paged), id: params.IsID, devices: true, handle: s.lists.GetHistory,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathOverview, operation: access.OpFind, Kind: Read,

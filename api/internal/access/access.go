@@ -117,13 +117,16 @@ func ClientAddress(remote string) netip.Addr {
 	return a.Addr().Unmap()
 }
 
-// AuthorizeToken authenticates the text of a token, "" for none, and authorizes a request with it.
+// AuthorizeToken authenticates the text of a token, "" for none, and authorizes a request to the Consul API with it.
 func (g *Guard) AuthorizeToken(ctx context.Context, who Caller, token, permission, ns, id string) (admitted Caller, err error) {
 	if g.Mode == Open {
 		return who, nil
 	}
 	if token != "" {
 		who, err = g.Authenticate(ctx, who, token)
+	}
+	if err == nil {
+		err = g.RefuseDevice(who, permission, ns, "the Consul API")
 	}
 	if err == nil && slices.Contains(commandPermissions, permission) {
 		err = g.ConfirmToken(ctx, who)

@@ -73,6 +73,10 @@ const aliveRounds = 16
 
 // GetAlive lists the leases that are alive, or were alive at a moment of the past.
 func (s *Lists) GetAlive(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	if r.Caller.IsDevice() { // its HEAD checks the node, and must not show the length or the ETag of a list
+		return exchange.OK(wire.AlivePage{Alive: []wire.Lease{}}), nil
+	}
+
 	q, err := parseAlive(r)
 	if err != nil {
 		return exchange.Response{}, err
