@@ -60,7 +60,7 @@ func (s *site) program(guide, language, with string) string {
 			code = connect + code + "\nawait client.close();"
 		}
 		s.write("main.mjs", readApp(s.T, "js")+code)
-		s.run(fmt.Sprintf("mkdir -p node_modules/@rollcall; ln -s %[1]s node_modules/@rollcall/client; ln -s %[1]s/node_modules/ws node_modules", root+"/clientsdk/js"))
+		s.run(fmt.Sprintf("mkdir -p node_modules/@rollcall; ln -sfn %[1]s node_modules/@rollcall/client; ln -sfn %[1]s/node_modules/ws node_modules/ws", root+"/clientsdk/js"))
 		return "node main.mjs"
 	default:
 		s.write("block", code)

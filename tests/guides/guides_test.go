@@ -10,7 +10,7 @@ import (
 
 func TestGuides(t *testing.T) {
 	t.Parallel()
-	goProgram = buildGoProgram(t, "locks", "discovery", "presence", "cron")
+	goProgram = buildGoProgram(t, "locks", "discovery", "presence", "cron", "devices")
 	t.Cleanup(func() { expectAllLockRecipesRan(t) })
 	for name, secured := range map[string]bool{"plain": false, "secured": true} {
 		t.Run(name, func(t *testing.T) {
@@ -32,6 +32,12 @@ func runRecipes(s *site) {
 	s.inNamespace("alerts", "alerts", letAServerDie)
 	s.inNamespace("urls", "urls", watchAURL)
 	s.inNamespace("devices", "devices", commandValves)
+	for _, language := range []string{"go", "python", "js"} {
+		s.inNamespace("valve-"+language, "valve-"+language, func(s *site) { runValve(s, language) })
+	}
+	if s.admin != "" {
+		s.inNamespace("lost-token", "lost-token", loseDeviceToken)
+	}
 }
 
 func expectAllLockRecipesRan(t *testing.T) {

@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log"
@@ -55,6 +56,24 @@ func backUp() error {
 		return errors.New("disk full")
 	}
 	return nil
+}
+
+func moveValve(body json.RawMessage) error {
+	var command string
+	if err := json.Unmarshal(body, &command); err != nil {
+		return err
+	}
+	if command == "open" && os.Remove("stuck") == nil {
+		return errors.New("stuck")
+	}
+
+	moves, err := os.OpenFile("moves", os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer moves.Close()
+	_, err = fmt.Fprintln(moves, command)
+	return err
 }
 
 var order = os.Getenv("ORDER")

@@ -1,4 +1,5 @@
 // The application around the guides' JavaScript blocks.
+import { appendFileSync, existsSync, rmSync } from 'node:fs';
 import { setTimeout } from 'node:timers/promises';
 
 async function work(epoch, signal) {
@@ -8,6 +9,14 @@ async function work(epoch, signal) {
 
 function serve(instances) {
   for (const { address, port } of instances) console.log(`${address} ${port}`);
+}
+
+function moveValve(command) {
+  if (command === 'open' && existsSync('stuck')) {
+    rmSync('stuck');
+    throw new Error('stuck');
+  }
+  appendFileSync('moves', `${command}\n`);
 }
 
 const order = process.env.ORDER;
