@@ -11,7 +11,7 @@ import (
 
 func TestBackupTokenIsAReaderThatMayBackUp(t *testing.T) {
 	s := newTokenServer(t)
-	_, asReader := s.create(`{"role":"reader","backup":false}`)
+	_, asReader := s.create(`{"role":"reader","backup":false,"namespaces":["*"]}`)
 	_, asJob := s.create(`{"role":"reader","backup":true}`)
 	reader := into[wire.Access](s.do("GET", wire.PathAccess, "", asReader).is(200))
 	job := into[wire.Access](s.do("GET", wire.PathAccess, "", asJob).is(200))

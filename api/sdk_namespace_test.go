@@ -28,8 +28,8 @@ func TestSDKSendsItsNamespaceOnlyToRoutesThatTakeOne(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s %s: %v", route.Method, route.Path, err)
 		}
-		// Without ns, the list of ticket keys covers all namespaces.
-		want := slices.Contains(route.Query, "ns") && route.Path != wire.PathTicketKeys
+		// Without ns, the list of ticket keys covers all namespaces, as that of tokens always does.
+		want := slices.Contains(route.Query, "ns") && route.Path != wire.PathTicketKeys && route.Path != wire.PathTokens
 		if got := header.Get("Has-Namespace") == "shop"; got != want {
 			t.Errorf("%s %s: namespace sent: %t, want %t", route.Method, route.Path, got, want)
 		}

@@ -89,10 +89,12 @@ func TestInvalidTokensAreNotCreated(t *testing.T) {
 	for field, bodies := range map[string][]string{
 		"role":          {``, `"role":"root"`},
 		"name":          {`"role":"reader","name":"a\nb"`, `"role":"reader","name":"` + strings.Repeat("n", 65) + `"`},
-		"namespaces":    {`"role":"reader","namespaces":["*"]`, `"role":"reader","namespaces":[""]`, `"role":"reader","namespaces":"a"`},
+		"namespaces":    {`"role":"reader","namespaces":["*","a"]`, `"role":"reader","namespaces":[""]`, `"role":"reader","namespaces":"a"`},
 		"expires_in_ms": {`"role":"reader","expires_in_ms":-1`, `"role":"reader","expires_in_ms":3153600000001`},
 		"ns":            {`"role":"reader","ns":["a"]`},
+		"send_to":       {`"role":"gateway","send_to":["a"]`, `"role":"device","ids":["a"],"send_to":["*-1"]`},
 		"ids": {
+			`"role":"device"`, `"role":"device","ids":["a","*"]`,
 			`"role":"service"`, `"role":"service","ids":[]`, `"role":"gateway","ids":[""]`, `"role":"gateway","ids":[null]`,
 			`"role":"gateway","ids":["*-1"]`, `"role":"gateway","ids":["a**"]`, `"role":"gateway","ids":[` + strings.Repeat(`"a",`, 16) + `"a"]`,
 		},

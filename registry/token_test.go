@@ -290,3 +290,24 @@ func TestServicesOfATokenNeedTheirLevelAndAreStored(t *testing.T) {
 	}
 	b.wantCode(NoOtherAdmin, revokeFirst(1))
 }
+
+func TestRecipientsOfATokenNeedTheirLevelAndAreStored(t *testing.T) {
+	for _, services := range [][]string{nil, {NoService}, {"valves"}} {
+		b := newBenchAt(t, &SetRules{Level: DeviceTokenRules - 1})
+		create := &CreateToken{Token: Token{ID: "a", Services: services, SendTo: []string{"backend", "hub-*"}}}
+		b.wantCode(RulesTooOld, create)
+
+		decoded, err := DecodeCommands(AppendCommands(nil, []Command{create}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.entry(&SetRules{Level: DeviceTokenRules}, decoded[0])
+		b.reload()
+		b.check()
+
+		got, _ := b.r.Token("a")
+		if !reflect.DeepEqual(got.Services, services) || !reflect.DeepEqual(got.SendTo, create.Token.SendTo) {
+			t.Errorf("got %+v, want %+v", got, create.Token)
+		}
+	}
+}

@@ -121,7 +121,7 @@ type accessColumn struct {
 func newAccessFixture(c *cluster) *accessFixture {
 	f := &accessFixture{securedCluster: c.startSecuredNodes(1)}
 	f.mustAdmin("PUT /v1/leases/bystander", `{"ttl_ms":3600000}`, &f.bystander)
-	for _, role := range wire.Roles() {
+	for _, role := range strings.Fields(allRoles) {
 		for _, kind := range tokenKinds {
 			f.columns = append(f.columns, accessColumn{role, kind, f.makeToken(role, kind)})
 		}

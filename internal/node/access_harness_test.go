@@ -70,11 +70,20 @@ func (s *securedCluster) mustAdmin(request, body string, out any) {
 	}
 }
 
+// createToken creates a token that has no binding but those that are asked for.
 func (s *securedCluster) createToken(asked wire.NewToken) (created wire.CreatedToken) {
 	s.t.Helper()
-	if asked.Role == wire.RoleService && asked.IDs == nil {
-		asked.IDs = []string{"*"} // a service token has to name its ids
+	all := []string{wire.All}
+	if asked.Namespaces == nil {
+		asked.Namespaces = all
 	}
+	if asked.Role == wire.RoleService && asked.IDs == nil {
+		asked.IDs = all
+	}
+	if asked.Role == wire.RoleService && asked.Services == nil {
+		asked.Services = all
+	}
+
 	body, err := json.Marshal(asked)
 	if err != nil {
 		s.t.Fatal(err)

@@ -44,6 +44,6 @@ func TestTokenCreateBindsOnlyWhatIsAsked(t *testing.T) {
 		rollcall.Run(t, exit.Usage, "token", "create", "--role", "service", flag, "")
 	}
 	clitest.CheckLines(t, f.RequestLines(),
-		`POST /v1/tokens  {"role":"reader"}`,
-		`POST /v1/tokens  {"role":"service","namespaces":["a","b"],"ids":["web-*","db"],"expires_in_ms":7776000000}`)
+		`POST /v1/tokens ns=other {"role":"reader"}`,
+		`POST /v1/tokens ns=other {"role":"service","namespaces":["a","b"],"ids":["web-*","db"],"expires_in_ms":7776000000}`)
 }

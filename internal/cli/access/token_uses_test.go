@@ -16,7 +16,7 @@ func TestTokenListSaysIfALaterUseIsPossible(t *testing.T) {
 		t.Cleanup(node.Close)
 
 		out, _ := rollcall.Run(t, exit.Done, "token", "list", "-o", "wide", "--addr", node.URL)
-		if !regexp.MustCompile(`\na .* ` + want + `\nb .* unknown\n`).MatchString(out) {
+		if !regexp.MustCompile(`\na .* ` + want + ` +-\nb .* unknown +-\n`).MatchString(out) {
 			t.Errorf("want %s in:\n%s", want, out)
 		}
 	}
