@@ -91,8 +91,10 @@ func serve(path string) error {
 		return err
 	}
 
+	// This proxy adds no X-Forwarded-For, which a node without a secret refuses.
+	target := &url.URL{Scheme: "http", Host: b.consulAddr()}
 	routes := http.NewServeMux()
-	routes.Handle("/", httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: b.consulAddr()}))
+	routes.Handle("/", &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }})
 	routes.HandleFunc("/v1/agent/connect/ca/roots", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, `{"ActiveRootID":"none","TrustDomain":"none","Roots":[{}]}`)
 	})
@@ -111,8 +113,7 @@ type backend struct {
 func (b *backend) consulAddr() string { return localcluster.Loopback(b.Ports.Server) }
 
 func (b *backend) startSharedNode(ctx context.Context) error {
-	// Requests come through this program's proxy.
-	err := b.start("dev", "--insecure", "--http-addr", localcluster.Loopback(0), "--consul-node", b.NodeName, "--consul-addr", b.consulAddr())
+	err := b.start("dev", "--http-addr", localcluster.Loopback(0), "--consul-node", b.NodeName, "--consul-addr", b.consulAddr())
 	if err != nil {
 		return err
 	}
