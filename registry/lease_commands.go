@@ -447,6 +447,11 @@ func (s *Spec) equal(o *Spec) bool {
 
 // rewriteLease replaces the lease in a slot by a changed one.
 func (s *State) rewriteLease(slot uint32, to *Lease) {
+	wasPersonal := s.leases.At(slot).IsPersonal()
 	s.leases.Rewrite(slot, &leases.Update{Content: to.Spec.content(), TTL: to.TTL, State: leases.State(to.State), Resumes: leases.State(to.Resumes)})
 	s.locks.Touch(to.Epoch)
+
+	if to.Spec.IsPersonal() != wasPersonal {
+		s.owners.Recount(s.owners.Find(to.NS, to.Spec.Owner), s.leases.At(slot))
+	}
 }

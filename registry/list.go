@@ -19,6 +19,8 @@ type Query struct {
 	Tags    []string
 	Meta    []Pair
 	States  []LeaseState // none: Alive, Draining and Held
+	// Personal selects only the leases for which Spec.IsPersonal is true.
+	Personal bool
 	// Flapping selects the ids that flap at Now (cluster time), or those that do not.
 	// Nil selects both.
 	Flapping *bool
@@ -30,7 +32,7 @@ type Query struct {
 // Page is a part of the answer to a Query, sorted by id. If More is true, further leases
 // may match: ask again with After set to Next. A page may be short or even empty, because
 // the work for one page is bounded. In a list of the present, Next has the query's prefix, service
-// and owner.
+// and owner, and is personal if the query is.
 type Page struct {
 	Leases []Lease
 	More   bool
@@ -161,7 +163,7 @@ func (l *listing) visitPostings(set leases.Set) {
 // stopInScope moves the early end of a page on to the next lease of the query's service and owner.
 // The caller may not be allowed to see the id of any other.
 func (l *listing) stopInScope() {
-	scope := listing{state: l.state, query: &Query{NS: l.query.NS, Service: l.query.Service, Owner: l.query.Owner}}
+	scope := listing{state: l.state, query: &Query{NS: l.query.NS, Service: l.query.Service, Owner: l.query.Owner, Personal: l.query.Personal}}
 	set, _ := scope.query.smallestSet(&l.state.leases)
 	l.page.More, l.page.Next, l.budget = false, "", 1
 	l.state.leases.Visit(set, l.last, true, func(slot uint32, id string) bool {
@@ -219,6 +221,9 @@ func (l *listing) matches(slot uint32) bool {
 	q, e := l.query, l.state.leases.At(slot)
 	g := l.state.leases.Group(e.Group)
 	if g.NS() != q.NS || q.Service != "" && g.Service != q.Service {
+		return false
+	}
+	if q.Personal && !e.IsPersonal() {
 		return false
 	}
 	if len(q.States) > 0 && !slices.Contains(q.States, LeaseState(e.State)) {

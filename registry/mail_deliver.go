@@ -23,6 +23,9 @@ const (
 // Deliver copies a message into the mailboxes of an owner's devices, or of a service's members.
 // A full mailbox is skipped. The copies end with the lease that has the mailbox's id.
 //
+// From RoomRules on, the Sender decides who the members are if the service has a lease that is not
+// personal: a ticket reaches only the personal leases, and any other sender no lease of a ticket.
+//
 // The original goes into a mailbox of the owner or service. An owner's original waits there until a
 // device acknowledges its copy, and every new device gets a copy meanwhile. A service's original
 // ends at once. While the original or its tombstone is kept, the same message id gets the first

@@ -43,32 +43,52 @@ func (v mailView) AppendDevices(slots []uint32, ns, owner string) []uint32 {
 }
 
 // Members returns the leases that receive for a service, each once: the device of a membership, or
-// else the lease itself.
-func (v mailView) Members(ns, service string) (slots []uint32, scanned int, ok bool) {
+// else the lease itself. The limits apply to the audience of the sender.
+func (v mailView) Members(ns, service, sender string) (slots []uint32, scanned int, ok bool) {
 	s := v.state
 	group, ok := s.leases.FindGroup(ns, service)
 	if !ok || service == "" {
 		return nil, 0, true
 	}
-	count := s.Count(ns, service)
+
+	to, count := s.audienceOf(ns, service, sender), s.Count(ns, service)
+	scanned = count.Leases // not the visits: collisions of hashes differ between replicas
+	switch to {
+	case onlyRoom:
+		count = s.RoomCount(ns, service)
+	case withoutTickets:
+		count = Count{Leases: count.Leases - int(s.leases.Group(group).Tickets)} // the scan counts the owners
+	}
 	if count.Leases > MaxRecipientLeases || count.Owners > MaxRecipients {
 		return nil, 0, false
 	}
-	scanned = count.Leases // not the visits: collisions of hashes differ between replicas
-	people, seen := count.Owners, make(map[uint32]bool, count.Leases)
+
+	people, seen, owners := count.Owners, make(map[uint32]bool, count.Leases), make(map[string]bool)
 	s.leases.Visit(s.leases.SetOf(leases.ByService, ns, service, ""), "", false, func(slot uint32, _ string) bool {
-		if s.leases.At(slot).Group != group { // another attribute with the same hash
+		l := s.leases.At(slot)
+		if l.Group != group { // another attribute with the same hash
 			return true
 		}
-		spec, alive := s.leases.At(slot).Ties(), true
-		if spec.Owner == "" {
-			people++
-		} else if !spec.IsDevice() {
-			slot, alive = s.leases.FindEpoch(spec.Parent.Epoch)
+		if to == onlyRoom && !l.IsPersonal() {
+			return true
 		}
-		if alive && !seen[slot] {
-			seen[slot] = true
-			slots = append(slots, slot)
+
+		ties, alive := l.Ties(), true
+		if ties.Owner != "" && !ties.IsDevice() {
+			slot, alive = s.leases.FindEpoch(ties.Parent.Epoch)
+		}
+		if !alive || seen[slot] || to == withoutTickets && s.leases.At(slot).ByTicket() {
+			return true
+		}
+
+		seen[slot] = true
+		slots = append(slots, slot)
+		switch {
+		case ties.Owner == "":
+			people++
+		case to == withoutTickets && !owners[ties.Owner]:
+			owners[ties.Owner] = true
+			people++
 		}
 		return people <= MaxRecipients
 	})

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -240,12 +241,16 @@ func (m *mailModel) send(c *Send) mailAnswer {
 	return m.say(OK, b, MailResult{Message: v.Message})
 }
 
-// modelRoom has the members of the one service.
+// modelRoom has the members of the one service. They have no owner, so tickets do not reach them from RoomRules on.
 var modelRoom = []Identity{{"a", "x"}, {"a", "y"}}
 
 func (m *mailModel) deliver(c *Deliver) mailAnswer {
 	home, size := Identity{c.NS, serviceMailbox + c.Service}, uint64(len(c.Body.Data))
-	to := slices.DeleteFunc(slices.Clone(modelRoom), func(who Identity) bool {
+	members := modelRoom
+	if m.rules >= RoomRules && strings.HasPrefix(c.Sender, SenderOwner) {
+		members = nil
+	}
+	to := slices.DeleteFunc(slices.Clone(members), func(who Identity) bool {
 		return m.boxes[who].find(c.Message) != nil || m.full(m.boxes[who], size)
 	})
 	if code := m.admit(c.NS, c.Sender, size, to, true); code != OK {
@@ -257,7 +262,7 @@ func (m *mailModel) deliver(c *Deliver) mailAnswer {
 		_, v := m.add(who, send)
 		v.copied, v.Key, v.copyKey = true, first.Key, v.Key
 	}
-	for _, who := range modelRoom {
+	for _, who := range members {
 		if b := m.boxes[who]; b != nil && !slices.Contains(to, who) && m.rules >= missRules {
 			m.ring(b)
 		}

@@ -41,7 +41,7 @@ func (m memberships) leasesOf(who member, except uint64) (found []Lease, complet
 		return nil, false
 	}
 	for _, slot := range s.leasesOf(o) {
-		if l := s.leases.At(slot); l.Group == group && l.Epoch != except {
+		if l := s.leases.At(slot); l.Group == group && l.Epoch != except && (l.IsPersonal() || s.core.Rules < RoomRules) {
 			found = append(found, s.leaseCopy(slot))
 		}
 	}

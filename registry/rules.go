@@ -73,7 +73,7 @@ const (
 	previousRules     = 6 // Result.Previous, which an earlier follower could not decode
 
 	DeviceTokenRules = 7 // Token.SendTo, and the role of devices, which an earlier release does not know
-	RoomRules        = 7 // Deliver keeps the mail of tickets and the mail of instances apart
+	RoomRules        = 7 // a room and a service of the same name share neither messages nor meta; see rooms.go
 )
 
 // topicLevels passes the table to the packages under internal, which cannot import this package.

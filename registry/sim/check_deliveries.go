@@ -89,6 +89,9 @@ func (o *deliveryOracle) receives(l *lease, c *registry.Deliver) bool {
 			return false
 		}
 		member := &g.leases[i-1]
+		if c.Sender == limitedSender && g.rules >= registry.RoomRules && member.spec.Owner == "" { // a ticket reaches only the room
+			return false
+		}
 		if member.spec.Owner != "" && g.deviceOwner(member) == "" {
 			member = g.parentOf(member)
 		}

@@ -20,6 +20,9 @@ type Filter struct {
 	Owners   []string // the owner is one of these; empty for any. It excludes ID and IDs.
 	View     View
 	Statuses bool // ViewOwners also reports changes of status
+	// Personal hides the leases that are not personal, also within the events of one that is. It has
+	// no effect on ViewOwners. See registry.Spec.IsPersonal.
+	Personal bool
 
 	all bool // matches every event; the other fields are ignored
 }
@@ -77,7 +80,7 @@ func (f *Filter) list() (conditionKind, []string) {
 func (f *Filter) withoutList() Filter {
 	c := Filter{
 		NS: strings.Clone(f.NS), Service: strings.Clone(f.Service), ID: strings.Clone(f.ID), Prefix: strings.Clone(f.Prefix),
-		View: f.View, Statuses: f.Statuses, all: f.all,
+		View: f.View, Statuses: f.Statuses, Personal: f.Personal, all: f.all,
 	}
 	for _, tag := range f.Tags {
 		c.Tags = append(c.Tags, strings.Clone(tag))
@@ -129,9 +132,9 @@ func (f *Filter) judge(e *registry.Event, kind conditionKind, listed func(name s
 	return v
 }
 
-// matchesLease checks the service and the tags of a lease, which may be nil.
+// matchesLease checks the service, the tags and the kind of a lease, which may be nil.
 func (f *Filter) matchesLease(l *registry.Lease) bool {
-	if l == nil || f.Service != "" && l.Spec.Service != f.Service {
+	if l == nil || f.Service != "" && l.Spec.Service != f.Service || f.hides(l) {
 		return false
 	}
 	for _, tag := range f.Tags {

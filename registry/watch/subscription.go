@@ -209,6 +209,12 @@ func (s *Subscription) addMatch(b *reading, e *Event, v verdict) bool {
 	if !v.matches {
 		return true
 	}
+	if visible := s.filter.visiblePart(e.Event); visible != e.Event {
+		e = &Event{Event: visible} // rare, so its encoding is not shared
+		if s.needsRaw() {
+			e.Raw = s.hub.cfg.Encode(visible)
+		}
+	}
 	if e.Raw == nil && s.needsRaw() {
 		e.Raw = s.hub.cfg.Encode(e.Event)
 		s.hub.ring.bytes += len(e.Raw) - unencoded
@@ -276,7 +282,7 @@ func (s *Subscription) fromLog(b *reading, after uint64) (upTo uint64, err error
 			if s.needsRaw() {
 				size = mostSize(&found[i])
 			}
-			if !b.add(Event{Event: &found[i]}, size) {
+			if !b.add(Event{Event: s.filter.visiblePart(&found[i])}, size) {
 				break
 			}
 			verdicts = append(verdicts, v)

@@ -177,6 +177,11 @@ func (g *Guard) authorize(who Caller, op Operation, ns, id string, suggest bool)
 		if err := g.chargeRequest(t, op); err != nil {
 			return err
 		}
+		if who.OwnsID(ns, id) && permissions[permission].scope == scopeID {
+			if err := g.AuthorizeOwnID(who, permission, id); err != nil {
+				return err
+			}
+		}
 	}
 	g.noteUnsecured(who, id)
 	return nil

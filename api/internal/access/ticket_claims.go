@@ -58,13 +58,27 @@ func (g *Guard) RefuseTicket(who Caller, permission, what string) error {
 	return g.forbid(who, permission, who.DefaultNS(), AnyID, needsToken(what))
 }
 
-// AuthorizeOwnID refuses an id outside the id space of the caller's ticket.
+// AuthorizeOwnID refuses an id outside the id space of the caller's ticket, and one in it that a token
+// has given to an instance or to another owner.
 func (g *Guard) AuthorizeOwnID(who Caller, permission, id string) error {
-	if !who.HasTicket() || who.Token.coversID(id) {
+	if !who.HasTicket() {
 		return nil
 	}
-	return g.forbid(who, permission, who.DefaultNS(), id, who.Token.foreignID(id))
+	if !who.Token.coversID(id) {
+		return g.forbid(who, permission, who.DefaultNS(), id, who.Token.foreignID(id))
+	}
+
+	var closed bool
+	g.node.View(func(r *registry.Replica, _ time.Duration) { closed = r.IsClosedToTickets(who.DefaultNS(), id) })
+	if closed {
+		why := fmt.Sprintf("cannot use the id %s, which a token has registered with a port or without the ticket's owner: use another id", problem.Quote(id))
+		return g.forbid(who, permission, who.DefaultNS(), id, denial{text: why})
+	}
+	return nil
 }
+
+// SeesLease reports whether a list may show a lease to the caller. A ticket sees no instance.
+func (c Caller) SeesLease(l *registry.Lease) bool { return !c.HasTicket() || l.Spec.IsPersonal() }
 
 // OwnsID reports whether an id is in the id space of the caller's ticket.
 func (c Caller) OwnsID(ns, id string) bool {
@@ -100,25 +114,28 @@ func (g *Guard) AuthorizeJoin(who Caller, permission, id, service string) error 
 
 // stampGrant is AuthorizeGrant for a ticket. It gives the lease the ticket's owner and profile.
 func (g *Guard) stampGrant(who Caller, cmd *registry.Grant) error {
-	t := who.ticket()
-	var why denial
-	switch spec := &cmd.Spec; {
-	case !who.Token.coversID(cmd.ID):
-		why = who.Token.foreignID(cmd.ID)
-	case spec.Parent.ID != "" && !who.Token.coversID(spec.Parent.ID):
-		why = who.Token.foreignID(spec.Parent.ID)
-	case spec.Owner != "" && spec.Owner != t.Owner:
-		why.text = "is for the owner " + t.Owner + " (claim sub): leave owner out"
-	default:
-		spec.Owner = t.Owner
-		spec.Person.Profile, spec.Person.Stamp = who.Profile()
-		return g.AuthorizeJoin(who, PermissionRegister, cmd.ID, spec.Service)
+	t, spec := who.ticket(), &cmd.Spec
+	if err := g.AuthorizeOwnID(who, PermissionRegister, cmd.ID); err != nil {
+		return err
 	}
-	return g.forbid(who, PermissionRegister, cmd.NS, cmd.ID, why)
+	if spec.Parent.ID != "" {
+		if err := g.AuthorizeOwnID(who, PermissionRegister, spec.Parent.ID); err != nil {
+			return err
+		}
+	}
+	if spec.Owner != "" && spec.Owner != t.Owner {
+		return g.forbid(who, PermissionRegister, cmd.NS, cmd.ID, denial{text: "is for the owner " + t.Owner + " (claim sub): leave owner out"})
+	}
+
+	spec.Owner = t.Owner
+	spec.Person.Profile, spec.Person.Stamp = who.Profile()
+	return g.AuthorizeJoin(who, PermissionRegister, cmd.ID, spec.Service)
 }
 
-// AuthorizeWatch checks the filter of a watch, after Authorize has admitted its namespace.
+// AuthorizeWatch checks the filter of a watch, after Authorize has admitted its namespace. It limits
+// a ticket's filter to personal leases.
 func (g *Guard) AuthorizeWatch(who Caller, f *watch.Filter) error {
+	f.Personal = who.HasTicket()
 	switch {
 	case !who.HasTicket():
 		return nil
@@ -130,8 +147,10 @@ func (g *Guard) AuthorizeWatch(who Caller, f *watch.Filter) error {
 	return g.authorizeSee(who, PermissionWatch, f.Service)
 }
 
-// AuthorizeList checks the query of a list, after Authorize has admitted its namespace.
+// AuthorizeList checks the query of a list, after Authorize has admitted its namespace. It limits
+// a ticket's query to personal leases.
 func (g *Guard) AuthorizeList(who Caller, q *registry.Query) error {
+	q.Personal = who.HasTicket()
 	if t := who.ticket(); t == nil || q.Owner == t.Owner || who.Token.coversID(q.Prefix) {
 		return nil
 	}

@@ -38,7 +38,17 @@ type counts struct {
 }
 
 // subject is what is counted: a service, or with the service "" a namespace.
-type subject struct{ ns, service string }
+type subject struct {
+	ns, service string
+	personal    bool // only the room of that name
+}
+
+func (of subject) count(replica *registry.Replica) registry.Count {
+	if of.personal {
+		return replica.RoomCount(of.ns, of.service)
+	}
+	return replica.Count(of.ns, of.service)
+}
 
 // counter has the viewers of one subject.
 type counter struct {
@@ -79,13 +89,14 @@ func (cs *counts) open(r *Request) (Feed, uint64, error) {
 	if cs.viewers >= cs.maxViewers {
 		return nil, 0, fmt.Errorf("%w: %d watches of counts are open", backend.ErrOverloaded, cs.viewers)
 	}
+	of := subject{ns: strings.Clone(r.Filter.NS), service: strings.Clone(r.Filter.Service), personal: r.Filter.Personal}
 	var now *sample
 	changed := true
 	cs.node.View(func(replica *registry.Replica, _ time.Duration) {
-		now = newSample(replica.Count(r.Filter.NS, r.Filter.Service), replica.Revision())
+		now = newSample(of.count(replica), replica.Revision())
 		changed = !r.Polled || mayHaveChanged(replica, &r.Filter, r.After)
 	})
-	c := cs.counterOf(subject{strings.Clone(r.Filter.NS), strings.Clone(r.Filter.Service)}, now)
+	c := cs.counterOf(of, now)
 	v := &viewer{counts: cs, counter: c, wake: r.Wake, woken: r.woken, cbor: r.CBOR, seen: c.latest.Load(), sent: now.Count, upTo: now.revision}
 	switch {
 	case changed && r.Paced:
@@ -105,7 +116,12 @@ func mayHaveChanged(replica *registry.Replica, f *watch.Filter, after uint64) bo
 	events, upTo, kept := replica.SiftEvents(f.Sieve(), after, maxCheckedEvents)
 	return !kept || upTo < replica.Revision() || slices.ContainsFunc(events, func(e registry.Event) bool {
 		matches, _ := f.Match(&e)
-		return matches && (e.Before == nil || e.Certificate != nil || e.Before.Spec.Service != e.Lease.Spec.Service)
+		if !matches || e.Before == nil || e.Certificate != nil {
+			return matches
+		}
+
+		was, is := &e.Before.Spec, &e.Lease.Spec
+		return was.Service != is.Service || f.Personal && was.IsPersonal() != is.IsPersonal()
 	})
 }
 
@@ -149,7 +165,7 @@ func (cs *counts) sample(some []*counter) {
 	var changed []*counter
 	cs.node.View(func(replica *registry.Replica, _ time.Duration) {
 		for _, c := range some {
-			if count := replica.Count(c.ns, c.service); c.resend || count != c.latest.Load().Count {
+			if count := c.count(replica); c.resend || count != c.latest.Load().Count {
 				c.latest.Store(newSample(count, replica.Revision()))
 				c.resend, changed = false, append(changed, c)
 			}
@@ -192,7 +208,7 @@ func (v *viewer) Wait() <-chan struct{} { return v.woken }
 func (v *viewer) Ready() bool           { return v.ready.Load() }
 
 func (v *viewer) Filter() watch.Filter {
-	return watch.Filter{NS: v.counter.ns, Service: v.counter.service, View: watch.ViewCount}
+	return watch.Filter{NS: v.counter.ns, Service: v.counter.service, View: watch.ViewCount, Personal: v.counter.personal}
 }
 
 func (v *viewer) Next(watch.Limit) ([]Event, uint64, error) {

@@ -66,6 +66,9 @@ func (s *Service) DeliverMessage(ctx context.Context, who access.Caller, ns, own
 	if err := s.admitOrder(who, ns, &m); err != nil {
 		return wire.Delivered{}, err
 	}
+	if err := s.admitRoomMessage(ctx, who, ns, service); err != nil {
+		return wire.Delivered{}, err
+	}
 	c := &registry.Deliver{
 		NS: ns, Owner: owner, Service: service, Message: m.Message, TTL: m.TTL, Body: m.Body, Sender: who.Sender(from),
 		Strict: m.Strict, After: m.After,

@@ -19,7 +19,7 @@ func (s *Service) admitGrant(ctx context.Context, who access.Caller, c *registry
 		return err
 	}
 	if who.HasTicket() {
-		if err := s.limitTicketGrant(c); err != nil {
+		if err := s.limitTicketGrant(who, c); err != nil {
 			return err
 		}
 	}

@@ -26,7 +26,10 @@ func (s *Service) limitsFor(who access.Caller) backend.Limits {
 }
 
 // limitTicketGrant applies the limits of tickets to a registration that the ticket allows.
-func (s *Service) limitTicketGrant(c *registry.Grant) error {
+func (s *Service) limitTicketGrant(who access.Caller, c *registry.Grant) error {
+	if c.Spec.Address != "" || c.Spec.Port != 0 {
+		return s.refuseAddress(who, access.PermissionRegister)
+	}
 	if most := s.ticketTTL().Milliseconds(); int64(c.TTL) > most {
 		return problem.Invalid("ttl_ms", "ttl_ms: a ticket registers leases for at most %d ms", most)
 	}
@@ -36,6 +39,25 @@ func (s *Service) limitTicketGrant(c *registry.Grant) error {
 	}
 	c.OwnerLimit = uint32(max(0, s.Limits.OwnerLeases))
 	return nil
+}
+
+func (s *Service) refuseAddress(who access.Caller, permission string) error {
+	return s.Access.RefuseTicket(who, permission, "an address or a port")
+}
+
+// admitRoomMessage refuses a ticket's message to a room while the cluster would also copy it to the
+// instances of a service of that name.
+func (s *Service) admitRoomMessage(ctx context.Context, who access.Caller, ns, room string) error {
+	if !who.HasTicket() || room == "" {
+		return nil
+	}
+
+	var isSafe bool
+	s.Node.View(func(r *registry.Replica, _ time.Duration) { isSafe = r.HasOnlyRoom(ns, room) })
+	if isSafe {
+		return nil
+	}
+	return s.RequireRules(ctx, registry.RoomRules, "service")
 }
 
 func (s *Service) serviceOf(ns, id string) (service string, alive bool) {
@@ -56,12 +78,13 @@ func (s *Service) authorizeMember(who access.Caller, ns, id string) error {
 	return s.Access.AuthorizeJoin(who, access.PermissionRenew, id, service)
 }
 
-// admitTicketPatch checks a patch against the caller's ticket, if it has one. A token may register
-// an instance in a ticket's id space, and discovery lists that. So the ticket may change no more of
-// it than its state.
+// admitTicketPatch checks a patch against the caller's ticket, if it has one.
 func (s *Service) admitTicketPatch(ctx context.Context, who access.Caller, p *registry.Patch) error {
 	if !who.HasTicket() {
 		return nil
+	}
+	if p.Address != nil && *p.Address != "" || p.Port != nil && *p.Port != 0 {
+		return s.refuseAddress(who, access.PermissionRenew)
 	}
 	if has, _ := s.Revisions(); p.Epoch > has {
 		if err := s.AwaitConsistency(ctx, backend.Linearizable); err != nil {
@@ -80,8 +103,8 @@ func (s *Service) admitTicketPatch(ctx context.Context, who access.Caller, p *re
 	if err := s.Access.AuthorizeJoin(who, access.PermissionRenew, p.ID, l.Spec.Service); err != nil {
 		return err
 	}
-	if l.Epoch == p.Epoch && !l.ByTicket() && *p != (registry.Patch{NS: p.NS, ID: p.ID, Epoch: p.Epoch, State: p.State}) {
-		return s.Access.RefuseTicket(who, access.PermissionRenew, "changes of a lease that was registered without its owner")
+	if err := s.Access.AuthorizeOwnID(who, access.PermissionRenew, p.ID); err != nil { // the replica may have caught up since the first check
+		return err
 	}
 	return unborn
 }
@@ -100,7 +123,7 @@ func (s *Service) AdmitRenewal(who access.Caller, ns, id string, epoch uint64) (
 	return s.LapsedMemberships(who, epoch), nil
 }
 
-// LapsedMemberships returns a leave for each of these leases and their children that is in the id
+// LapsedMemberships returns a leave for each of these leases and their children that is personal and in the id
 // space of the caller's ticket, and whose service the ticket may not join. Those with an older profile
 // than the ticket's get a patch, if the owner's rate allows it.
 func (s *Service) LapsedMemberships(who access.Caller, epochs ...uint64) (leaves []registry.Command) {
@@ -108,7 +131,7 @@ func (s *Service) LapsedMemberships(who access.Caller, epochs ...uint64) (leaves
 	var events int // of the patches, whose profile also reaches the owner's other tabs
 	check := func(l *registry.Lease) {
 		switch {
-		case !who.OwnsID(l.NS, l.ID):
+		case !who.OwnsID(l.NS, l.ID), !who.SeesLease(l):
 		case !who.MayJoin(l.Spec.Service):
 			leaves = append(leaves, &registry.Leave{NS: l.NS, ID: l.ID, Epoch: l.Epoch})
 		default:

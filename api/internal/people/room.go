@@ -52,7 +52,7 @@ func newRoom(node backend.Node, name roomName, revision uint64) (r *room, err er
 	r.scheduled.Store(true)
 	r.refreshing.Lock()
 	defer r.refreshing.Unlock()
-	if r.events, err = node.Hub().SubscribeFunc(r.schedule, watch.Filter{NS: name.ns, Service: name.service, View: watch.ViewPeople}, revision); err != nil {
+	if r.events, err = node.Hub().SubscribeFunc(r.schedule, watch.Filter{NS: name.ns, Service: name.service, View: watch.ViewPeople, Personal: true}, revision); err != nil {
 		return nil, err
 	}
 	r.timer = time.AfterFunc(0, r.refresh)
@@ -146,7 +146,7 @@ func (r *room) nextRoster() (next *roster, upTo uint64, err error) {
 		}
 		for _, e := range events {
 			for _, l := range [...]*registry.Lease{e.Before, e.Lease} {
-				if l != nil && l.Spec.Owner != "" {
+				if l != nil && l.Spec.IsPersonal() {
 					changes[l.Spec.Owner] = nil
 					// A new member waits for a revision that includes it, also if it is only a second tab.
 					announce = announce || l.Epoch == e.Revision
@@ -154,7 +154,6 @@ func (r *room) nextRoster() (next *roster, upTo uint64, err error) {
 			}
 		}
 	}
-	delete(changes, "")
 	for owner := range changes {
 		if r.failed() {
 			return nil, 0, watch.ErrClosed
@@ -172,7 +171,7 @@ func (r *room) nextRoster() (next *roster, upTo uint64, err error) {
 // visit calls f with the leases of an owner in the room, or with all for "". It locks the replica for one page at a time.
 func (r *room) visit(owner string, f func(*registry.Lease)) {
 	for page := (registry.Page{More: true}); page.More && !r.failed(); {
-		q := registry.Query{NS: r.ns, Service: r.service, Owner: owner, After: page.Next, Limit: wire.MaxLimit}
+		q := registry.Query{NS: r.ns, Service: r.service, Owner: owner, Personal: true, After: page.Next, Limit: wire.MaxLimit}
 		r.node.View(func(replica *registry.Replica, _ time.Duration) { page = replica.List(q) })
 		for i := range page.Leases {
 			f(&page.Leases[i])

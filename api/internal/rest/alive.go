@@ -145,7 +145,8 @@ func (s *Lists) aliveText(r *exchange.Request, q *aliveQuery) (exchange.Response
 // pageKey returns the key under which a page is shared: everything that its text depends
 // on, except the state of the registry.
 func (q *aliveQuery) pageKey() []byte {
-	return binary.BigEndian.AppendUint64(params.PageKey(q.question, q.cursor, q.Limit), q.cursor.Revision)
+	key := params.PageKey(q.question, q.cursor, q.Limit).With(strconv.FormatBool(q.Personal))
+	return binary.BigEndian.AppendUint64(key, q.cursor.Revision)
 }
 
 // writePage reads a page from the registry and encodes it, unless If-None-Match says that

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/exchange"
@@ -66,6 +67,9 @@ func (s *Mail) GetMessages(ctx context.Context, r *exchange.Request) (exchange.R
 	for range pageTries {
 		page, err := s.awaitMail(ctx, r, &q)
 		if err != nil {
+			return exchange.Response{}, err
+		}
+		if err := s.Access.AuthorizeOwnID(r.Caller, access.PermissionReceive, r.ID); err != nil { // an instance may have the id by now
 			return exchange.Response{}, err
 		}
 		if isLarge(page.Messages) {

@@ -52,7 +52,9 @@ func (s *Lists) GetOwner(_ context.Context, r *exchange.Request) (exchange.Respo
 			owner.Waiting = replica.Waiting(r.NS, r.ID)
 		}
 		for _, device := range replica.Devices(r.NS, r.ID) {
-			owner.Devices = append(owner.Devices, s.ShowLive(&device, replica, mono))
+			if r.Caller.SeesLease(&device) {
+				owner.Devices = append(owner.Devices, s.ShowLive(&device, replica, mono))
+			}
 		}
 	})
 	sorting.Func(owner.Devices, func(a, b wire.Lease) int { return strings.Compare(a.ID, b.ID) })

@@ -184,7 +184,7 @@ func (sn *Snapshot) holds(first *sharedPart) bool {
 func (sn *Snapshot) question() params.ListKey {
 	f := &sn.filter
 	lists := sha256.Sum256(params.ListKey{byte(f.View)}.With(f.IDs...).With("").With(f.Owners...)) // the cache keeps its keys
-	return params.ListKey(lists[:]).With(f.NS, f.Service, f.ID, f.Prefix, strconv.FormatBool(sn.AsCBOR)).With(f.Tags...)
+	return params.ListKey(lists[:]).With(f.NS, f.Service, f.ID, f.Prefix, strconv.FormatBool(f.Personal), strconv.FormatBool(sn.AsCBOR)).With(f.Tags...)
 }
 
 // firstPart returns the first part of a new snapshot.
@@ -376,7 +376,7 @@ func encode(body any, asCBOR bool) ([]byte, error) {
 // with that prefix.
 func (sn *Snapshot) query() registry.Query {
 	f := &sn.filter
-	q := registry.Query{NS: f.NS, Service: f.Service, Prefix: f.Prefix, Tags: f.Tags, Limit: wire.MaxLimit}
+	q := registry.Query{NS: f.NS, Service: f.Service, Prefix: f.Prefix, Tags: f.Tags, Personal: f.Personal, Limit: wire.MaxLimit}
 	if f.ID != "" && strings.HasPrefix(f.ID, f.Prefix) {
 		q.Prefix, q.Limit = f.ID, 1
 	}

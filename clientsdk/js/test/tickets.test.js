@@ -29,6 +29,26 @@ describe('tickets', { concurrency: true }, () => {
     await becomes(() => bob.errors.map((error) => error.code), ['forbidden']);
   });
 
+  test('a room has nothing in common with the service of its name', async (t) => {
+    const { ns, ticket } = await backend(node);
+    const api = (method, path, body) => node.request(method, `/v1/${path}?ns=${ns}`, body);
+    await api('PUT', 'leases/web-1', { service: 'web', address: '10.0.0.5', port: 80, ttl_ms: 600_000 });
+    await api('PUT', 'leases/web-2', { service: 'web', owner: 'ops', address: '10.0.0.6', port: 80, ttl_ms: 600_000 });
+    const bot = await client(t, node.url, { ns, owner: 'bot' });
+    const ann = await client(t, node.url, { getTicket: async () => ticket('ann', { join: ['web'] }) });
+    const [hers, its] = [ann, bot].map((me) => record(me, 'message', (m) => m.body));
+    await bot.join('web');
+    const room = await ann.join('web');
+    await becomes(() => room.people.map((person) => person.owner).sort(), ['ann', 'bot']);
+    assert.deepEqual((await ann.list({ service: 'web' })).map((lease) => lease.owner).sort(), ['ann', 'bot']);
+
+    await api('POST', 'services/web/messages', { body: 'reload' });
+    await room.send('hello');
+    await becomes(() => [hers, its], [['hello'], ['reload', 'hello']]);
+    assert.deepEqual((await api('GET', 'mailboxes/web-1/messages')).messages.map((m) => m.body), ['reload']);
+    await assert.rejects(ann.register({ service: 'web', address: '192.0.2.66', port: 80 }), { code: 'forbidden' });
+  });
+
   test('a ticket is refreshed on the same socket, although getTicket fails for a while', async (t) => {
     const { ticket } = await backend(node);
     let calls = 0;

@@ -53,6 +53,7 @@ func newAliveCmd() *cobra.Command {
 		Use:   "alive [SERVICE]",
 		Short: "List the live leases; exit code 3 if there are none",
 		Long: `List the live leases, now or at a time in the past. The exit code is 3 if there are none.
+With SERVICE and --state it is also 3 if tickets have registered them all, because people in a room are no instances.
 With -o wide, a column DETAIL follows if a lease is pinged or has a critical check. A lease with a critical check is
 listed as draining; a last column HEALTH then calls it unhealthy.
 With --watch the command runs until Ctrl-C: on a terminal it redraws the list, otherwise it prints a line per change.`,
@@ -112,6 +113,9 @@ func (c *aliveCommand) listAlive(cmd *cobra.Command, r *command.Client, args []s
 	foundService := len(args) > 0 && len(all.Alive) > 0
 	if !foundService && !c.pastMoment.isSet() { // the hint is about the present
 		c.HintAtScope(cmd, r, len(all.Alive))
+	}
+	if isHealthTest := len(args) > 0 && query.Has("state") && !query.Has("owner"); isHealthTest && areAllByTickets(all.Alive) {
+		return exit.NotAlivef("%s has no such instance: the listed leases belong to users in the room of that name", args[0])
 	}
 	if len(all.Alive) > 0 {
 		return nil
@@ -177,6 +181,11 @@ func (c *aliveCommand) fetchLeases(ctx context.Context, r *command.Client, query
 	})
 	command.WarnOfStaleness(warnings, pages.Header)
 	return all, pages.Bodies, err
+}
+
+// areAllByTickets reports whether there are leases, and tickets have registered them all.
+func areAllByTickets(leases []wire.Lease) bool {
+	return len(leases) > 0 && !slices.ContainsFunc(leases, func(l wire.Lease) bool { return !l.ByTicket() })
 }
 
 // joinPages returns one body for several pages, with each lease exactly as the node sent it.

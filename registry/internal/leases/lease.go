@@ -89,6 +89,12 @@ func (t *Table) MarkContender(slot uint32) { t.At(slot).marks |= contends }
 // ByTicket reports whether the lease is a ticket's. See registry.Lease.ByTicket.
 func (l *Lease) ByTicket() bool { return l.HasTies() && l.Packed.ByTicket() }
 
+// IsPersonal is registry.Spec.IsPersonal for a lease with this owner and port.
+func IsPersonal(owner string, port uint16) bool { return owner != "" && port == 0 }
+
+// IsPersonal is registry.Spec.IsPersonal.
+func (l *Lease) IsPersonal() bool { return IsPersonal(l.Ties().Owner, l.Port) }
+
 // IsProtectable reports whether a lease can be held, and counts towards a hold. A child is held with
 // its parent instead. Pinged jobs that run at the same hour also die together. The leases of tickets
 // would let any visitor begin or prevent a hold.

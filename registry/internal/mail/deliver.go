@@ -118,7 +118,7 @@ func (c *multicast) recipients(s *Store, home *mailbox) ([]uint32, Code) {
 		return nil, Busy
 	}
 	if c.Owner == "" {
-		members, scanned, ok := s.leases.Members(c.NS, c.Service)
+		members, scanned, ok := s.leases.Members(c.NS, c.Service, c.Sender)
 		if s.entry.scanned += scanned; !ok {
 			return nil, TooManyRecipients
 		}

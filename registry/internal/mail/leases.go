@@ -20,9 +20,9 @@ type Leases interface {
 	TicketOwner(slot uint32) (owner string, byTicket bool)
 	// AppendDevices appends the devices of an owner, oldest first.
 	AppendDevices(slots []uint32, ns, owner string) []uint32
-	// Members returns the leases that receive for a service, in the same order on every replica, and
-	// how many leases it has looked at. ok is false if the service has too many.
-	Members(ns, service string) (slots []uint32, scanned int, ok bool)
+	// Members returns the leases that receive a sender's message to a service, in the same order on
+	// every replica, and how many leases it has looked at. ok is false if there are too many.
+	Members(ns, service, sender string) (slots []uint32, scanned int, ok bool)
 }
 
 // Link is a lease's reference to the mailbox of its id, so that a heartbeat needs no search. It is the

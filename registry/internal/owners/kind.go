@@ -10,6 +10,8 @@ type group struct {
 	leases  map[*Owner]uint32 // how many each owner has
 	devices int               // owners whose own lease is among them
 	since   int64             // the earliest grant since it last had no owner
+
+	personal personalTally
 }
 
 // IsDevice reports whether the owner is a device.
@@ -35,10 +37,10 @@ func (t *Table) joinGroup(o *Owner, l *leases.Lease, ties *leases.Ties) {
 	}
 	g := &t.groups[l.Group]
 	if g.leases == nil {
-		*g = group{leases: make(map[*Owner]uint32), since: l.Granted}
+		g.since = l.Granted
 	}
 
-	g.leases[o]++
+	g.countLease(o, leases.IsPersonal(ties.Owner, l.Port), 1)
 	g.since = min(g.since, l.Granted)
 	if o.isOwnLease(l, ties) {
 		g.devices++
@@ -54,10 +56,9 @@ func (t *Table) leaveGroup(o *Owner, l *leases.Lease, ties *leases.Ties) {
 		o.ownGroup = 0
 	}
 
-	if g.leases[o]--; g.leases[o] == 0 {
-		if delete(g.leases, o); len(g.leases) == 0 {
-			*g = group{}
-		}
+	g.countLease(o, leases.IsPersonal(ties.Owner, l.Port), -1)
+	if g.leases == nil {
+		*g = group{}
 	}
 }
 

@@ -1,0 +1,62 @@
+package registry
+
+import (
+	"strings"
+
+	"github.com/rollcall/rollcall/internal/lib/ticketid"
+	"github.com/rollcall/rollcall/registry/internal/leases"
+)
+
+// A room and a service may have the same name, but have no lease in common. The personal leases
+// of a name are the room, and tickets reach no others.
+
+// IsPersonal reports whether the lease stands for a person or a device: it has an owner, and no
+// port. Discovery sends requests to a lease with a port, whoever owns it.
+func (s *Spec) IsPersonal() bool { return leases.IsPersonal(s.Owner, s.Port) }
+
+// RoomCount is Count for the personal leases of a service.
+func (s *State) RoomCount(ns, room string) (c Count) {
+	if number, ok := s.leases.FindGroup(ns, room); ok {
+		c.Leases, c.Owners = s.owners.PersonalIn(number)
+	}
+	return c
+}
+
+// HasOnlyRoom reports whether all leases of a service are personal.
+func (s *State) HasOnlyRoom(ns, name string) bool {
+	return s.RoomCount(ns, name).Leases == s.Count(ns, name).Leases
+}
+
+// IsClosedToTickets reports whether an id has a lease that no ticket could have registered. Without
+// a live lease, the newest end record decides, because it has the meta and the id keeps its mail.
+func (s *State) IsClosedToTickets(ns, id string) bool {
+	if slot, alive := s.leases.FindID(ns, id); alive {
+		l := s.leases.At(slot)
+		return !l.IsPersonal() || !l.ByTicket()
+	}
+
+	ended, known := s.Certificate(ns, id)
+	owner := ended.details.Ties().Owner
+	return known && (!leases.IsPersonal(owner, ended.port) || !ticketid.Matches(id, owner))
+}
+
+// audience says which leases of a service get a message to it.
+type audience uint8
+
+const (
+	allLeases      audience = iota
+	onlyRoom                // the personal leases
+	withoutTickets          // all but the leases of tickets, and the memberships of their devices
+)
+
+// audienceOf keeps a room and a service of the same name apart. A ticket writes to the room. Any other
+// sender writes to the service, and reaches tickets only if the name has nothing but a room.
+func (s *State) audienceOf(ns, service, sender string) audience {
+	switch {
+	case s.core.Rules < RoomRules, s.HasOnlyRoom(ns, service):
+		return allLeases
+	case strings.HasPrefix(sender, SenderOwner):
+		return onlyRoom
+	}
+	return withoutTickets
+}

@@ -1,0 +1,99 @@
+package registry
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/rollcall/rollcall/internal/lib/ticketid"
+)
+
+var annsTab = ticketid.Prefix("ann") + "d"
+
+// newSharedName returns a bench whose name "room" has a ticket's membership and a bot.
+func newSharedName(t *testing.T, rules uint32) ownerMail {
+	b := ownerMail{newBenchAt(t, &SetRules{Level: rules})}
+	b.join(annsTab+".room", b.expect(OK, deviceGrant(annsTab, "ann")))
+	b.expect(OK, grantInRoom("bot", Spec{Owner: "bot"}))
+	return b
+}
+
+func grantInRoom(id string, spec Spec) *Grant {
+	spec.Service = "room"
+	return &Grant{NS: "ns", ID: id, TTL: 10_000, Spec: spec}
+}
+
+func TestARoomAndAServiceShareNoMail(t *testing.T) {
+	b := newSharedName(t, RoomRules)
+	b.deliver(sentBy("token:t", toRoom(1)), 2, 0)
+
+	b.expect(OK, grantInRoom("plain", Spec{}))
+	b.expect(OK, grantInRoom("owned", Spec{Owner: "ann", Port: 80}))
+	b.deliver(sentBy("owner:ann", toRoom(2)), 2, 0)
+	b.deliver(sentBy("token:t", toRoom(3)), 3, 0)
+	b.deliver(toRoom(4), 3, 0)
+
+	b.shows(annsTab, 1, 2)
+	b.shows("bot", 1, 2, 3, 4)
+	b.shows("plain", 3, 4)
+	b.shows("owned", 3, 4)
+}
+
+func TestMailReachesAllLeasesOfANameBelowRoomRules(t *testing.T) {
+	b := newSharedName(t, RoomRules-1)
+	b.expect(OK, grantInRoom("plain", Spec{}))
+	b.deliver(sentBy("owner:ann", toRoom(1)), 3, 0)
+	b.deliver(sentBy("token:t", toRoom(2)), 3, 0)
+}
+
+func TestARoomAndAServiceHaveTheirOwnLimitOfRecipients(t *testing.T) {
+	crowd := func(grant func(name string) *Grant) *GrantBatch {
+		batch := new(GrantBatch)
+		for i := range MaxRecipients {
+			batch.Grants = append(batch.Grants, *grant(fmt.Sprint(i)))
+		}
+		return batch
+	}
+
+	b := newSharedName(t, RoomRules)
+	b.expect(OK, grantInRoom("plain", Spec{}))
+	b.expect(OK, crowd(func(name string) *Grant { return grantInRoom(ticketid.Prefix(name)+"d", Spec{Owner: name}) }))
+	b.expect(TooManyRecipients, sentBy("owner:ann", toRoom(1)))
+	b.deliver(sentBy("token:t", toRoom(2)), 2, 0)
+
+	b = newSharedName(t, RoomRules)
+	b.expect(OK, crowd(func(name string) *Grant { return grantInRoom(name, Spec{}) }))
+	b.deliver(sentBy("owner:ann", toRoom(1)), 2, 0)
+	b.expect(TooManyRecipients, sentBy("token:t", toRoom(2)))
+}
+
+func TestRoomCountFollowsPorts(t *testing.T) {
+	b := newSharedName(t, RoomRules)
+	step := func(c Command, want Count) Result {
+		t.Helper()
+		r := b.expect(OK, c)
+		if got := b.r.RoomCount("ns", "room"); got != want {
+			t.Fatalf("after %+v: got %+v, want %+v", c, got, want)
+		}
+		return r
+	}
+
+	step(grantInRoom("plain", Spec{}), Count{Leases: 2, Owners: 2})
+	step(grantInRoom("bot-2", Spec{Owner: "bot", Port: 80}), Count{Leases: 2, Owners: 2})
+	epoch := step(grantInRoom("eve", Spec{Owner: "eve", Port: 80}), Count{Leases: 2, Owners: 2}).Lease.Epoch
+	step(&Patch{NS: "ns", ID: "eve", Epoch: epoch, Port: new(uint16(0))}, Count{Leases: 3, Owners: 3})
+	step(&Patch{NS: "ns", ID: "eve", Epoch: epoch, Port: new(uint16(81))}, Count{Leases: 2, Owners: 2})
+	step(&Evict{NS: "ns", ID: "eve"}, Count{Leases: 2, Owners: 2})
+	step(&Evict{NS: "ns", ID: "bot"}, Count{Leases: 1, Owners: 1})
+	step(grantInRoom("bot-2", Spec{Owner: "bot"}), Count{Leases: 2, Owners: 2})
+}
+
+func TestAMembershipDoesNotWriteTheMetaOfItsOwnersInstance(t *testing.T) {
+	b := newSharedName(t, RoomRules)
+	b.expect(OK, grantInRoom("owned", Spec{Owner: "ann", Port: 80, Meta: []Pair{{"version", "1"}}}))
+	device := Parent{ID: annsTab, Epoch: b.r.EpochOf("ns", annsTab)}
+	b.expect(OK, grantInRoom(annsTab+".tab", Spec{Parent: device, Meta: []Pair{{"version", "2"}}}))
+
+	if l, _ := b.r.Lease("ns", "owned"); l.Spec.Meta[0].Value != "1" {
+		t.Errorf("got the meta %v, want version 1", l.Spec.Meta)
+	}
+}
