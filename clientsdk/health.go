@@ -177,10 +177,14 @@ func (p TCPProbe) Check(ctx context.Context) error {
 
 // HTTPProbe is ProbeHTTP with options. Its method Check is a Probe. It opens a new connection
 // each time, and uses no proxy.
+//
+// Header and Body do not follow a redirect to another host, port or scheme, except for a step from
+// http to https on their default ports.
 type HTTPProbe struct {
 	URL             string
 	Method          string      // the default is GET
 	Header          http.Header // may have Host
+	PublicHeader    http.Header // defaults for Header, such as User-Agent, that follow every redirect
 	Body            string
 	FollowRedirects bool          // at most 10 requests in all
 	Timeout         time.Duration // includes redirects and the body; 0 is no limit but that of the context
@@ -194,6 +198,7 @@ type ProbeResponse struct {
 	StatusCode int    // 0 if there was no response
 	Status     string // such as "200 OK"
 	Body       string // the first 64 KiB
+	OtherHost  bool   // a redirect has left the host, so the last request had no Header and no Body
 }
 
 // Check succeeds if the response has a 2xx status. Its error leaves out the user, the password and
@@ -229,11 +234,7 @@ func (p HTTPProbe) Fetch(ctx context.Context) (ProbeResponse, error) {
 	if err != nil {
 		return ProbeResponse{}, err
 	}
-	for name, values := range p.Header {
-		for _, value := range values {
-			req.Header.Add(name, value)
-		}
-	}
+	req.Header = mergeHeaders(p.Header, p.PublicHeader)
 	if host := req.Header.Get("Host"); host != "" {
 		req.Host = host
 	}
@@ -242,6 +243,8 @@ func (p HTTPProbe) Fetch(ctx context.Context) (ProbeResponse, error) {
 		DisableKeepAlives: true, MaxResponseHeaderBytes: transport.MaxHeaderSize,
 	}}
 	defer client.CloseIdleConnections() // also ends a dial or a handshake, which outlives its request
+	redirects := redirectGuard{public: p.PublicHeader}
+	client.CheckRedirect = redirects.checkRedirect
 	if !p.FollowRedirects {
 		client.CheckRedirect = transport.NoRedirect
 	}
@@ -251,5 +254,5 @@ func (p HTTPProbe) Fetch(ctx context.Context) (ProbeResponse, error) {
 	}
 	defer res.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(res.Body, maxProbeBody))
-	return ProbeResponse{StatusCode: res.StatusCode, Status: res.Status, Body: string(body)}, err
+	return ProbeResponse{StatusCode: res.StatusCode, Status: res.Status, Body: string(body), OtherHost: redirects.left}, err
 }

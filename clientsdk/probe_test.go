@@ -33,7 +33,7 @@ func TestHTTPProbeOptions(t *testing.T) {
 		t.Errorf("without FollowRedirects: %v", err)
 	}
 	p.FollowRedirects = true
-	if res, err := p.Fetch(t.Context()); err != nil || res != (ProbeResponse{200, "200 OK", "POST shop [1 2] ping"}) {
+	if res, err := p.Fetch(t.Context()); err != nil || res != (ProbeResponse{StatusCode: 200, Status: "200 OK", Body: "POST shop [1 2] ping"}) {
 		t.Errorf("Fetch = %+v, %v", res, err)
 	}
 	if res, err := (HTTPProbe{URL: server.URL + "/long"}).Fetch(t.Context()); err != nil || len(res.Body) != maxProbeBody {

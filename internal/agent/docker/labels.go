@@ -64,7 +64,7 @@ func define(name string, labels map[string]string, at endpoint) (*catalog.Record
 	checks := []map[string]any{}
 	if path, given := labels["rollcall.check.http"]; given {
 		if !strings.HasPrefix(path, "/") { // images have labels, too, and must not choose the host
-			return nil, fmt.Errorf("rollcall.check.http is %.64q: want a path, such as /health", path)
+			return nil, errors.New("rollcall.check.http: want a path, such as /health") // without the value, which may have a password
 		}
 		checks = append(checks, map[string]any{"HTTP": "http://" + at.own + path, "DisableRedirects": true})
 	}

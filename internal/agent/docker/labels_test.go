@@ -49,7 +49,7 @@ func TestLabelsDescribeTheService(t *testing.T) {
 		{labels: web + " rollcall.prot=80", want: `!unknown label "rollcall.prot"`},
 		{labels: web + " rollcall.enable=no", want: "!want true or false"},
 		{labels: web + " rollcall.check.tcp=example.com:80", want: "!want true or false"},
-		{labels: web + " rollcall.check.http=http://example.com/", want: "!want a path"},
+		{labels: web + " rollcall.check.http=http://me:secret@example.com/", want: "!rollcall.check.http: want a path"},
 		{labels: web + " rollcall.check.http=/", container: twoPorts, want: "!needs a port"},
 		{labels: web + " rollcall.check.http=/ rollcall.check.interval=soon", want: "!wants a duration"},
 		{labels: "rollcall.service=a\x01", want: "!control characters"},

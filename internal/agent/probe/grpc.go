@@ -63,7 +63,7 @@ func (n Network) callHealth(ctx context.Context, p *catalog.Probe, config *tls.C
 	if err != nil {
 		return "", err
 	}
-	req.Header = http.Header{"Content-Type": {grpcContentType}, "Te": {"trailers"}, "User-Agent": {defaultHeader["User-Agent"]}}
+	req.Header = http.Header{"Content-Type": {grpcContentType}, "Te": {"trailers"}, "User-Agent": defaultHeader["User-Agent"]}
 
 	transport := http.Transport{
 		DialContext: n.dialAllowed, TLSClientConfig: config, Protocols: new(http.Protocols),

@@ -26,7 +26,10 @@ import (
 const DefaultTimeout = 10 * time.Second
 
 // defaultHeader is what Consul sends. Applications match the user agent to keep checks out of their logs.
-var defaultHeader = map[string]string{"User-Agent": "Consul Health Check", "Accept": "text/plain, text/*, */*"}
+var defaultHeader = http.Header{"User-Agent": {"Consul Health Check"}, "Accept": {"text/plain, text/*, */*"}}
+
+// otherHostHint explains the usual reason why a check with credentials fails after a redirect.
+const otherHostHint = "(after a redirect to another host, which got no header or body of the check: check the final URL instead)"
 
 // Result is the outcome of one probe.
 type Result struct{ Status, Output string }
@@ -105,32 +108,30 @@ func (n Network) runTCP(ctx context.Context, p *catalog.Probe, timeout time.Dura
 }
 
 func (n Network) runHTTP(ctx context.Context, p *catalog.Probe, timeout time.Duration, config *tls.Config) Result {
-	header := make(http.Header)
-	for name, values := range p.Header {
-		for _, value := range values {
-			header.Add(name, value)
-		}
-	}
-	for name, value := range defaultHeader {
-		if header.Get(name) == "" {
-			header.Set(name, value)
-		}
-	}
 	method := cmp.Or(p.Method, http.MethodGet)
 	request := httpProbe(p, timeout)
-	request.Header, request.TLS, request.Dial = header, config, n.dialAllowed
+	request.Header = p.Header
+	request.PublicHeader = defaultHeader
+	request.TLS = config
+	request.Dial = n.dialAllowed
 	res, err := request.Fetch(ctx)
 	status := catalog.Critical
 	switch {
 	case res.StatusCode == 0: // otherwise the status counts, even if the body breaks off
-		return Result{status, describeRequestError(err, p.HTTP)}
+		return Result{status, hideEchoes(describeRequestError(err, p.HTTP), p)}
 	case res.StatusCode/100 == 2:
 		status = catalog.Passing
 	case res.StatusCode == http.StatusTooManyRequests:
 		status = catalog.Warning
 	}
-	head := fmt.Sprintf("HTTP %s %s: %s Output: ", method, hideCredentials(p.HTTP), res.Status)
-	res.Body = hideQuery(res.Body, p.HTTP)
+
+	outcome := hideEchoes(res.Status, p)
+	if status == catalog.Critical && res.OtherHost && (len(p.Header) > 0 || p.Body != "") {
+		outcome += " " + otherHostHint
+	}
+
+	head := fmt.Sprintf("HTTP %s %s: %s Output: ", method, hideCredentials(p.HTTP), outcome)
+	res.Body = hideEchoes(res.Body, p)
 	keep := min(len(res.Body), max(catalog.MaxOutput-len(head), 0))
 	if p.OutputMaxSize > 0 {
 		keep = min(keep, p.OutputMaxSize)

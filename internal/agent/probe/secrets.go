@@ -25,7 +25,7 @@ func hideCredentials(target string) string {
 		return target
 	}
 
-	if password, _ := u.User.Password(); password == "" && u.User != nil || len(u.User.Username()) >= minToken {
+	if hasTokenAsUser(u) {
 		u.User = url.User(masked)
 	}
 	if u.RawQuery != "" {
@@ -33,6 +33,12 @@ func hideCredentials(target string) string {
 	}
 	u.Fragment = ""
 	return u.Redacted()
+}
+
+// hasTokenAsUser reports whether the user name of a URL is long or stands alone.
+func hasTokenAsUser(u *url.URL) bool {
+	password, _ := u.User.Password()
+	return u.User != nil && (password == "" || len(u.User.Username()) >= minToken)
 }
 
 // hideQuery masks the query of target in a text that may repeat it, as the page for a 404 often does.
@@ -62,5 +68,5 @@ func describeRequestError(err error, target string) string {
 	if before, _, found := strings.Cut(text, "failed to parse Location header"); found {
 		return before + "the redirect has an invalid Location header"
 	}
-	return hideQuery(text, target)
+	return text
 }
