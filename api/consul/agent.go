@@ -18,6 +18,8 @@ import (
 type LocalStore interface {
 	catalog.Store
 	Snapshot() catalog.Snapshot
+	// IsUnchangedBy reports whether a valid change would leave a record as it is.
+	IsUnchangedBy(key string, change func(*catalog.Edit) error) bool
 }
 
 // Link connects an agent to the cluster.
@@ -43,6 +45,9 @@ type AgentConfig struct {
 	Local LocalStore
 	Link  Link
 	Hosts []string // names under which clients may reach the agent, beside localhost and addresses
+	// RefuseWrite closes the port, unless it is nil. It returns the error for a request that would
+	// change a registration, or write to the cluster.
+	RefuseWrite func() error
 	// Reload serves /v1/agent/reload, unless it is nil.
 	Reload func() error
 	// Published returns the records as the cluster shall have them. Unless it is nil, queries show
@@ -81,7 +86,7 @@ func NewAgent(c Config, own AgentConfig) (*Agent, error) {
 	a.mirror.own = ownRecords{node: own.Name, published: own.Published, readRefused: own.Refused}
 	a.mirror.guard = cutGuard{lastCut: own.LastCut, ttl: own.TTL, added: make(chan struct{}, 1)}
 	a.mux = a.newMux()
-	a.outer.Handle("/", a.mux)
+	a.outer.Handle(otherRoutes, a.mux)
 	if own.Reload != nil {
 		a.outer.Handle("PUT /v1/agent/reload", a.handlerOf(a.reload))
 	}
@@ -105,6 +110,9 @@ func (a *Agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	if p := a.gate.Refuse(r); p != nil {
 		a.writeProblem(w, r, p)
+		return
+	}
+	if a.refuseIfClosed(w, r) {
 		return
 	}
 	a.outer.ServeHTTP(w, r)

@@ -43,6 +43,10 @@ func (*Agent) prepareWrite(context.Context) error { return nil }
 // editRecord waits briefly for the cluster, so that the client finds its change in the catalog. The
 // write succeeds in any case, because the agent keeps trying.
 func (a *Agent) editRecord(r *request, edit editFunc, key string, change func(*catalog.Edit) error) error {
+	if a.mayOnlyRepeat(r) {
+		return a.refuseChange(key, change)
+	}
+
 	changed := false
 	err := edit(r.Context(), key, func(e *catalog.Edit) error {
 		err := change(e)

@@ -17,7 +17,7 @@
 //	filter.go, selection.go  apply filters (internal/filter), and keep what each has matched
 //	reads.go, shapes.go      what the answers contain
 //	reads_own.go             the reads under /v1/agent
-//	agent*.go                an agent's configuration, its file, and the requests that it relays
+//	agent*.go                an agent's configuration, its file, its closed port, and the requests that it relays
 //
 // On a server all state is in leases of the registry, so every node can take every request.
 // The package opens no port, and its goroutines belong to [Server.Run].

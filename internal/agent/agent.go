@@ -23,6 +23,7 @@ import (
 	"github.com/rollcall/rollcall/internal/agent/docker"
 	"github.com/rollcall/rollcall/internal/agent/link"
 	"github.com/rollcall/rollcall/internal/agent/state"
+	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 // Limits of the agent's port.
@@ -60,6 +61,10 @@ type Config struct {
 	ConsulAddr string
 	Token      string   // that clients must send
 	Hosts      []string // under which clients may reach the port
+	// HasClusterToken says that the Client has a token. Without Token or Insecure, the port then refuses writes.
+	HasClusterToken bool
+	// Insecure serves everybody who reaches the port, if there is no Token.
+	Insecure bool
 
 	DNS dns.Config // its Addr, Zone, TTL and Recursors; off without an Addr
 
@@ -74,6 +79,7 @@ type Agent struct {
 	api      *consul.Agent
 	metrics  *metrics
 	listener net.Listener
+	closed   *closedPort            // nil if the port accepts writes
 	docker   *docker.Watcher        // nil if it is off
 	dns      *dns.Server            // nil if it is off
 	address  atomic.Pointer[string] // of the machine, which may move
@@ -125,16 +131,7 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 		return nil, err
 	}
 	a.metrics = newMetrics(a.store, a.link)
-	a.api, err = consul.NewAgent(
-		consul.Config{
-			Access: &access{cfg.Token, a.metrics}, Datacenter: cfg.Datacenter, Namespace: cfg.Namespace,
-			MaxWaiters: maxWaiters, Logger: cfg.Logger,
-		},
-		consul.AgentConfig{
-			Name: cfg.Node, Local: a.store, Link: a.link, Hosts: append([]string{cfg.Node, hostname, cfg.Address}, cfg.Hosts...),
-			Reload: a.Reload, Published: a.store.Published, Refused: a.link.Refused, LastCut: a.link.LastCut, TTL: cfg.TTL,
-		})
-	if err != nil {
+	if err := a.openAPI(hostname); err != nil {
 		return nil, err
 	}
 	if err := a.loadServices(); err != nil {
@@ -149,6 +146,40 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	cfg.Logger.Info("listening for the Consul API", "address", a.Addr(), "node", cfg.Node, "advertise", cfg.Address, "data", cfg.Dir)
 	return a, nil
 }
+
+// openAPI creates the handler of the Consul API.
+func (a *Agent) openAPI(hostname string) (err error) {
+	cfg := &a.cfg
+	shared := consul.Config{
+		Access:     &access{cfg.Token, a.metrics},
+		Datacenter: cfg.Datacenter,
+		Namespace:  cfg.Namespace,
+		MaxWaiters: maxWaiters,
+		Logger:     cfg.Logger,
+	}
+	own := consul.AgentConfig{
+		Name:      cfg.Node,
+		Local:     a.store,
+		Link:      a.link,
+		Hosts:     append([]string{cfg.Node, hostname, cfg.Address}, cfg.Hosts...),
+		Reload:    a.Reload,
+		Published: a.store.Published,
+		Refused:   a.link.Refused,
+		LastCut:   a.link.LastCut,
+		TTL:       cfg.TTL,
+	}
+
+	a.closed = newClosedPort(cfg)
+	if a.closed != nil {
+		own.RefuseWrite = a.closed.refuseWrite
+	}
+
+	a.api, err = consul.NewAgent(shared, own)
+	return err
+}
+
+// isUnguarded reports whether the port has no token, and nobody has accepted that with Insecure.
+func (c *Config) isUnguarded() bool { return c.Token == "" && !c.Insecure }
 
 // bootID returns the value for link.Config.Boot.
 func (c *Config) bootID() string {
@@ -206,6 +237,10 @@ func (a *Agent) Run(ctx context.Context) error {
 	)
 	running.Go(func() { a.store.Run(ctx) })
 	running.Go(func() { a.api.Run(ctx) })
+	if a.closed != nil {
+		setProblem := func(text string) { a.link.SetProblem(catalog.PartClosedPort, text) }
+		running.Go(func() { a.closed.report(ctx, a.store.Snapshot, setProblem) })
+	}
 	if a.docker != nil {
 		running.Go(func() { a.docker.Run(ctx) })
 	}

@@ -33,7 +33,13 @@ const (
 )
 
 // AdviceRefused says what to do about a service that the cluster refuses.
-const AdviceRefused = "give the agent a token with a --service for each of its services, free the quota or the id that the reason names, or remove the service"
+const AdviceRefused = "give the agent a token with a --service for each of its services or with --service '*', free the quota or the id that the reason names, or remove the service"
+
+// PartClosedPort is the part under which an agent reports that programs need its closed port.
+const PartClosedPort = "closed-port"
+
+// AdviceClosedPort says how to let programs write to the port of an agent on a secured cluster.
+const AdviceClosedPort = "start the agent with --consul-token-file and give its programs that token, or with --insecure to let everybody who reaches the port write"
 
 // MachineID returns the id of the lease that the agent of a node holds.
 func MachineID(node string) string { return "agent:" + strings.ToLower(node) }

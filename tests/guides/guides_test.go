@@ -31,6 +31,7 @@ func runRecipes(s *site) {
 	s.inNamespace("cron", "cron", reportRuns)
 	s.inNamespace("alerts", "alerts", letAServerDie)
 	s.inNamespace("urls", "urls", watchAURL)
+	s.inNamespace("agent", "agent", deployBesideAnAgent)
 	s.inNamespace("devices", "devices", commandValves)
 	for _, language := range []string{"go", "python", "js"} {
 		s.inNamespace("valve-"+language, "valve-"+language, func(s *site) { runValve(s, language) })

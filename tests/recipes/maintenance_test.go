@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A probe falls into each restart, so the service is still critical when its maintenance ends.
+// A probe falls into each restart, so the service is still critical when its drain ends.
 const (
 	maintenanceInterval = "interval: 10s"
 	maintenanceStart    = "START_SECONDS=11"
@@ -18,7 +18,7 @@ var maintenanceRow = row{
 	prepare: func(t *testing.T, dir string) {
 		const page = "docs/guides/agent.md"
 		buildGo(t, dir+"/web", "./testdata/web")
-		writeFile(t, dir, "deploy", readBlock(t, page, "sh", "service/maintenance"))
+		writeFile(t, dir, "deploy", readBlock(t, page, "sh", "rollcall drain"))
 		writeFile(t, dir, "services.yaml", strings.Replace(readBlock(t, page, "yaml", "interval: 2s"), "interval: 2s", maintenanceInterval, 1))
 
 		// These two stand in for systemd. Like its restart, this one returns when the new process exists.

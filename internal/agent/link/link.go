@@ -197,7 +197,8 @@ func (l *Link) explain(err error) error {
 	case errors.Is(err, errNameTaken):
 		return fmt.Errorf("node %s: %w: stop that one, or choose another name with --node", l.config.Node, err)
 	case clientsdk.IsDenied(err):
-		return fmt.Errorf("the cluster does not admit the agent: %w\nPut the output of this command into ROLLCALL_TOKEN: rollcall token create --role service --ns %s --id %s",
+		return fmt.Errorf("the cluster does not admit the agent: %w\nPut the output of this command into ROLLCALL_TOKEN, or first replace '*' by a --service for each of the agent's services: "+
+			"rollcall token create --role service --ns %s --id %s --service '*'",
 			err, cmp.Or(l.config.Namespace, wire.DefaultNS), catalog.MachineID(l.config.Node))
 	}
 	return err

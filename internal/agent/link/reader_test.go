@@ -17,8 +17,8 @@ import (
 // reader is an agent whose link feeds the Consul API.
 type reader struct {
 	*agent
-	catalog.Store // the tests write with set and put
-	api           *consul.Agent
+	consul.LocalStore // the tests write with set and put
+	api               *consul.Agent
 }
 
 func (r *reader) Snapshot() catalog.Snapshot { return r.config.Published() }

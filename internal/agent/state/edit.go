@@ -91,6 +91,12 @@ func (s *Store) Put(ctx context.Context, key string, change func(*catalog.Edit) 
 	return ctx.Err()
 }
 
+// IsUnchangedBy reports whether a valid change would leave a record as it is. It commits nothing.
+func (s *Store) IsUnchangedBy(key string, change func(*catalog.Edit) error) bool {
+	d, err := s.makeDraft(key, change)
+	return err == nil && d.Record == d.Stored
+}
+
 // makeDraft lets change edit a copy of a record. It holds no lock meanwhile.
 func (s *Store) makeDraft(key string, change func(*catalog.Edit) error) (*draft, error) {
 	s.mu.Lock()

@@ -39,9 +39,8 @@ const (
 type options struct {
 	command.Connection
 	agent.Config
-	tokenFile, logFormat  string
-	insecure, checkConfig bool
-	reload                bool
+	tokenFile, logFormat string
+	checkConfig, reload  bool
 }
 
 // Commands returns the top-level commands of this package.
@@ -62,6 +61,7 @@ For the whole recipe, see docs/guides/alerts.md#watch-a-url-a-port-or-a-machine.
 
 The agent also serves the Consul API to the programs of this machine, and runs their HTTP, TCP, gRPC and TTL checks. It is a client
 of the cluster and one node of the catalog. Its services leave every list within --ttl when the machine dies.
+On a secured cluster, programs can register only if the agent has --consul-token-file or --insecure.
 
 On SIGINT or SIGTERM its services leave at once, and return with the next start. On SIGUSR2 it exits without leaving,
 for a restart that nobody notices. On SIGHUP it reads --services again.`,
@@ -91,7 +91,7 @@ for a restart that nobody notices. On SIGHUP it reads --services again.`,
 	f.StringSliceVar(&o.DNS.Recursors, "dns-recursors", nil, "resolvers, as IP or IP:port, that DNS asks for the addresses of instances that have a host name")
 	f.IntVar(&o.DNS.UDPSize, "dns-udp-size", 0, "maximum size of a DNS response over UDP, in bytes; 0 means 1232, or 8192 over loopback")
 	flagparse.AcceptSize(f.Lookup("dns-udp-size"))
-	f.BoolVar(&o.insecure, "insecure", false, "serve DNS, or the Consul API without --consul-token-file, on a non-loopback address")
+	f.BoolVar(&o.Insecure, "insecure", false, "without --consul-token-file, accept writes on a secured cluster, and serve the Consul API to other machines; also serve DNS to them")
 	f.StringSliceVar(&o.Hosts, "allowed-hosts", nil, "other names under which clients reach the agent, separated by commas")
 	f.StringVar(&o.logFormat, "log-format", "text", "text or json")
 	f.BoolVar(&o.checkConfig, "check-config", false, "validate the flags and the services, and exit")
@@ -151,7 +151,7 @@ func (o *options) complete() error {
 		return errors.New("--docker-project is empty: give it a name that `docker compose ls` shows")
 	case badPort != nil:
 		return fmt.Errorf("--consul-addr %q: want HOST:PORT", o.ConsulAddr)
-	case !settings.IsLoopback(o.ConsulAddr) && o.tokenFile == "" && !o.insecure:
+	case !settings.IsLoopback(o.ConsulAddr) && o.tokenFile == "" && !o.Insecure:
 		return fmt.Errorf("anybody who reaches %s could register services and make this machine send requests: "+
 			"give --consul-token-file, or --insecure if only your own containers reach that address", o.ConsulAddr)
 	case o.logFormat != "text" && o.logFormat != "json":
@@ -167,7 +167,7 @@ func (o *options) checkDNS() error {
 	if err := o.DNS.Validate(); err != nil {
 		return fmt.Errorf("--%w", err)
 	}
-	if o.DNS.Addr != "" && !settings.IsLoopback(o.DNS.Addr) && !o.insecure {
+	if o.DNS.Addr != "" && !settings.IsLoopback(o.DNS.Addr) && !o.Insecure {
 		return fmt.Errorf("DNS has no token, so anybody who reaches %s could look up all services and nodes: "+
 			"give --dns-addr a loopback address, or add --insecure if only your own machines and containers reach it", o.DNS.Addr)
 	}

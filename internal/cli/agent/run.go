@@ -86,6 +86,7 @@ func (o *options) serve(ctx context.Context, signals <-chan os.Signal, wrap func
 	}
 	defer client.Close()
 	o.Client, o.Endpoints = client.Client, o.Addr
+	o.HasClusterToken = config.Token != "" || config.TokenFile != ""
 	a, err := agent.Open(ctx, o.Config)
 	if err != nil {
 		return err

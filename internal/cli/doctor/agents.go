@@ -33,6 +33,7 @@ var labelAdvice = map[string]string{
 type agentReport struct {
 	name, version, refused, problems string
 
+	closedPort  string            // why programs need writes that its port refuses
 	ambiguities map[string]string // of its containers, by the label that settles them
 }
 
@@ -87,6 +88,8 @@ func describeAgent(ns string, l wire.Lease) agentReport {
 	for _, key := range slices.Sorted(maps.Keys(l.Meta)) {
 		if part, ok := strings.CutPrefix(key, catalog.MetaProblem); ok && labelAdvice[part] != "" {
 			a.ambiguities[part] = l.Meta[key]
+		} else if ok && part == catalog.PartClosedPort {
+			a.closedPort = l.Meta[key]
 		} else if ok {
 			problems = append(problems, part+": "+l.Meta[key])
 		}
@@ -104,7 +107,7 @@ func (e *examination) checkAgents() (out []finding) {
 			versions[v.version] = true
 		}
 	}
-	var refused, troubled, other []string
+	var refused, closed, troubled, other []string
 	ambiguous := map[string][]string{}
 	for _, a := range e.agents {
 		for label, text := range a.ambiguities {
@@ -112,6 +115,9 @@ func (e *examination) checkAgents() (out []finding) {
 		}
 		if a.refused != "" {
 			refused = append(refused, a.name+", "+a.refused)
+		}
+		if a.closedPort != "" {
+			closed = append(closed, a.name+", "+a.closedPort)
 		}
 		if a.problems != "" {
 			troubled = append(troubled, a.name+", "+a.problems)
@@ -133,6 +139,7 @@ func (e *examination) checkAgents() (out []finding) {
 		out = append(out, finding{verdictWarn, "agents", found, do})
 	}
 	warn(refused, "the cluster refuses services of %s", catalog.AdviceRefused)
+	warn(closed, "programs cannot write to the Consul API of %s", catalog.AdviceClosedPort)
 	warn(troubled, "a problem is reported by %s", "read the agent's log on that machine")
 	for _, label := range slices.Sorted(maps.Keys(ambiguous)) {
 		warn(ambiguous[label], "containers of %s are ambiguous", labelAdvice[label])

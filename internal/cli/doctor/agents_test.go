@@ -21,6 +21,7 @@ func TestDoctorNamesAgentsThatNeedAttention(t *testing.T) {
 	}
 	add("shop", "marker1", map[string]string{"version": "v0.0.1", "refused": "1: marker@m1 (not covered)"})
 	add("", "marker2", map[string]string{"version": "v0.0.1", "problem.docker": "marker has a bad label", "problem.rollcall.port": "marker has the ports [80 443]"})
+	add("", "marker3", map[string]string{"version": "v0.0.1", "problem.closed-port": "marker needs it"})
 
 	for i := range 7 {
 		add("", fmt.Sprint("old", i), nil)
@@ -31,6 +32,7 @@ func TestDoctorNamesAgentsThatNeedAttention(t *testing.T) {
 		"refuses services of 1 agent: agent:marker1 in shop, 1: marker@m1 (not covered)", "with a --service for each",
 		"1 agent: agent:marker2, docker: marker has a bad label", "agent:old0, too old to report it", "; and 2 more\n",
 		"warn  agents        containers of 1 agent are ambiguous: agent:marker2, marker has the ports [80 443]", "add the label rollcall.port=NUMBER",
+		"cannot write to the Consul API of 1 agent: agent:marker3, marker needs it", "--consul-token-file and give its programs that token, or with --insecure",
 	} {
 		if !strings.Contains(findings.String(), want) {
 			t.Errorf("%q is missing in:\n%s", want, &findings)

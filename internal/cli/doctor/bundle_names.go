@@ -25,7 +25,7 @@ func (e *examination) removeNames() {
 		for label := range a.ambiguities {
 			a.ambiguities[label] = hiddenName
 		}
-		for _, text := range []*string{&a.refused, &a.problems} {
+		for _, text := range []*string{&a.refused, &a.closedPort, &a.problems} {
 			if *text != "" {
 				*text = hiddenName
 			}

@@ -84,14 +84,15 @@ func (c *cluster) createToken(request string) string {
 	return created.Token
 }
 
-// newAgent prepares an agent. In a secured cluster it has a token for its own node only.
+// newAgent prepares an agent. In a secured cluster it has a token for its own node only,
+// and accepts writes without a Consul token.
 func (c *cluster) newAgent(name string, args ...string) *localcluster.Agent {
 	agent, err := c.local.NewAgent(name, append([]string{"--advertise", "127.0.0.1"}, args...)...)
 	check(c.t, err)
 	if c.secured {
 		file := filepath.Join(c.t.TempDir(), "token")
-		check(c.t, os.WriteFile(file, []byte(c.createToken(`{"role":"service","ids":["agent:`+name+`"]}`)), 0o600))
-		agent.Args = append(agent.Args, "--token-file", file)
+		check(c.t, os.WriteFile(file, []byte(c.createToken(`{"role":"service","ids":["agent:`+name+`"],"services":["*"]}`)), 0o600))
+		agent.Args = append(agent.Args, "--token-file", file, "--insecure")
 		for i, n := range c.nodes {
 			agent.Endpoints[i] = "https://" + n.HTTP
 		}
