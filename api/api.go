@@ -103,7 +103,7 @@ func New(c Config) (*Server, error) {
 	}
 	snapshots, feeds := snapshot.NewReader(service), feed.NewOpener(service)
 	s := &Server{
-		service: service, gate: origin.NewGate(c.AllowedHosts).WithLog(service.Log), ids: exchange.NewRequestIDs(),
+		service: service, gate: origin.NewGate(c.AllowedHosts).WithLocalOnly(c.Access.LocalOnly).WithLog(service.Log), ids: exchange.NewRequestIDs(),
 		bodies: exchange.NewBodies(service.Limits.MaxBody, service.Shares), plain: c.plain, none: service.Metrics.Route(noRoute),
 		nodeHeader: []string{c.Node.ID()},
 

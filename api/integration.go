@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"net"
 	"net/http"
 	"net/netip"
@@ -182,5 +183,21 @@ func GuardHandler(h http.Handler) http.Handler {
 			return
 		}
 		h.ServeHTTP(w, r)
+	})
+}
+
+// RefuseProxies makes a handler on a loopback port refuse requests that came through a proxy, as a
+// Server does with AccessConfig.LocalOnly.
+func RefuseProxies(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		p := origin.RefuseProxied(r)
+		if p == nil {
+			h.ServeHTTP(w, r)
+			return
+		}
+
+		w.Header().Set("Content-Type", wire.TypeProblem)
+		w.WriteHeader(p.Status)
+		_ = json.NewEncoder(w).Encode(p) // fails only if the client has left
 	})
 }

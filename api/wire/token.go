@@ -43,6 +43,7 @@ const (
 	ReasonExpiredToken = "expired_token"
 	ReasonRevokedToken = "revoked_token"
 	ReasonPlainText    = "plain_text" // the node takes only HTTPS
+	ReasonLocalOnly    = "local_only" // the node has no secret, and serves only its own machine
 )
 
 // Values of Token.State.
@@ -143,6 +144,7 @@ type Access struct {
 	Ticket      *Ticket  `json:"ticket,omitempty"` // nil without a ticket
 	Permissions []string `json:"permissions"`
 
+	LocalOnly        bool `json:"local_only,omitempty"`          // the node has no secret, and serves only its own machine
 	Rotating         bool `json:"rotating,omitempty"`            // the node has more than one secret
 	TLSCertExpiresAt Time `json:"tls_cert_expires_at,omitempty"` // of the node's --tls-cert
 

@@ -122,7 +122,7 @@ func awaitSuccess(ts *testscript.TestScript, neg bool, args []string) {
 
 // startNode starts the node of a script. It has no secret if secretMode is empty.
 func startNode(env *testscript.Env, secretMode string) error {
-	scheme, security := "http://", config.Security{}
+	scheme, security := "http://", config.Security{Insecure: true} // some scripts use a proxy
 	if secretMode != "" {
 		scheme, security = "https://", config.Security{SecretFile: env.WorkDir + "/cluster.secret", SecretMode: secretMode}
 		if err := os.WriteFile(security.SecretFile, []byte(secret.New()), 0o600); err != nil {

@@ -156,6 +156,7 @@ func (c *cluster) openNode(m *member, at addresses) (*node.Node, error) {
 		Notify:       []receivers.Spec{alertReceiver(frontURL)},
 		DashboardURL: frontURL,
 		Demo:         true,
+		Security:     config.Security{Insecure: c.cfg.Insecure},
 		Version:      c.cfg.Version,
 		Logger:       c.cfg.Logger.With("node", m.id),
 	})

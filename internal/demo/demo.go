@@ -33,6 +33,7 @@ const (
 // Config is the configuration of a demo. All fields are required.
 type Config struct {
 	Listener net.Listener // of the front; Run closes it
+	Insecure bool         // the demo also serves requests that came through a proxy
 	DataDir  string       // an empty directory; each node makes its own in it
 	Version  string
 	Logger   *slog.Logger

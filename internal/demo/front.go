@@ -57,8 +57,13 @@ func serveFront(ctx context.Context, cfg Config, nodes *cluster, clients fleet) 
 		errorLog:  slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelWarn),
 	}
 	defer f.transport.CloseIdleConnections()
+
+	handler := api.GuardHandler(f.routes())
+	if !cfg.Insecure {
+		handler = api.RefuseProxies(handler) // the nodes cannot: forward drops the headers of proxies
+	}
 	server := &http.Server{
-		Handler:           api.GuardHandler(f.routes()),
+		Handler:           handler,
 		BaseContext:       func(net.Listener) context.Context { return ctx },
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       2 * time.Minute,

@@ -31,7 +31,7 @@ func TestNodeStartsOnceItsNameResolves(t *testing.T) {
 			c.t.Fatal(err)
 		}
 		n, err := OpenWhenResolved(c.t.Context(), config.Config{
-			NodeID: "n1", DataDir: c.dataDir("n1"), Advertise: "n1.test", RaftAddr: "n1.test:7701",
+			NodeID: "n1", DataDir: c.dataDir("n1"), Advertise: "n1.test", RaftAddr: "n1.test:7701", Security: config.Security{Insecure: true},
 			HTTPListener: listener, Network: host, GossipTransport: c.gossip.Transport(testHost(1) + ":7702"),
 		}, resolver)
 		if err != nil {

@@ -109,8 +109,10 @@ func (c grownCluster) reopenFirst(expect int, join ...string) error {
 	host := c.peers.Host(testHost(1))
 	listener, err := host.Listen(testHost(1) + ":7700")
 	c.check(err)
+	security := c.security
+	security.Insecure = true
 	n, err := Open(config.Config{
-		NodeID: "n1", DataDir: c.dataDir("n1"), BootstrapExpect: expect, Join: join, Security: c.security,
+		NodeID: "n1", DataDir: c.dataDir("n1"), BootstrapExpect: expect, Join: join, Security: security,
 		HTTPListener: listener, Network: host, GossipTransport: gossiptest.NewMemory().Transport(testHost(1) + ":7702"),
 	})
 	if err == nil {

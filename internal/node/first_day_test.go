@@ -184,7 +184,8 @@ func TestWhatIsAnnouncedCanBeReached(t *testing.T) {
 		var log logBuffer
 		n, err := Open(config.Config{
 			NodeID: "n1", DataDir: t.TempDir(), HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: all,
-			Logger: slog.New(slog.NewTextHandler(&log, nil)).With("node", "n1"),
+			Security: config.Security{Insecure: true},
+			Logger:   slog.New(slog.NewTextHandler(&log, nil)).With("node", "n1"),
 		})
 		if err != nil {
 			if !strings.Contains(err.Error(), "--advertise") {

@@ -175,6 +175,7 @@ func (c *cluster) startNodeWith(name, host string, cfg config.Config, opts optio
 // the files or ports.
 func (c *cluster) openNode(host string, cfg config.Config, opts options) *Node {
 	c.t.Helper()
+	cfg.Security.Insecure = true // the addresses in memory are not on loopback
 	given := cfg.HTTPListener
 	for tries := 0; ; tries++ {
 		if given == nil {

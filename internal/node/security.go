@@ -10,7 +10,7 @@ import (
 
 // accessConfig returns which clients the API admits, and where it records what they did.
 func (n *Node) accessConfig() api.AccessConfig {
-	access := api.AccessConfig{Mode: api.AccessOpen}
+	access := api.AccessConfig{Mode: api.AccessOpen, LocalOnly: n.cfg.Security.LocalOnly(), RefuseTicketKeys: n.cfg.RefusesTicketKeys()}
 	if keys := n.credentials.Keys; keys != nil {
 		access = api.AccessConfig{Mode: api.AccessRequired, Pin: keys.Pin()}
 		if n.credentials.Mode.AcceptsPlain() {
@@ -33,7 +33,7 @@ func (n *Node) accessConfig() api.AccessConfig {
 func (n *Node) rememberSecured() error {
 	s := &n.cfg.Security
 	if s.AllowNoSecret {
-		n.log.Warn("--allow-no-secret lets this node serve secured data to everybody: remove it before the next start")
+		n.log.Warn("--allow-no-secret lets this node serve secured data without tokens: remove it before the next start")
 	}
 	if !s.Required() && (s.SecretFile != "" || !s.AllowNoSecret) {
 		return nil

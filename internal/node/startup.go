@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -23,11 +22,11 @@ import (
 // pod appears some time after its start. It reports invalid settings without waiting, and
 // returns ctx.Err() if ctx ends first.
 func OpenWhenResolved(ctx context.Context, cfg config.Config, resolver gossip.Resolver) (n *Node, err error) {
+	if err := config.CheckValues(cfg); err != nil {
+		return nil, err
+	}
 	full := cfg
 	full.SetDefaults()
-	if err := full.Validate(); err != nil {
-		return nil, fmt.Errorf("%w: %w", config.ErrInvalid, err)
-	}
 	var (
 		port startupPort
 		opts options

@@ -37,14 +37,14 @@ type Monitor struct {
 	done     chan struct{}
 }
 
-// ServeMonitor listens on addr and serves until Close.
-func ServeMonitor(addr string, state *State, metrics *Metrics) (*Monitor, error) {
+// ServeMonitor listens on addr and serves h, which wraps or is a [MonitorHandler], until Close.
+func ServeMonitor(addr string, h http.Handler) (*Monitor, error) {
 	listener, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("listen for probes on %s: %w; stop the process that uses it, or choose another --monitor-addr", addr, err)
 	}
 	m := &Monitor{listener: listener, done: make(chan struct{}), server: &http.Server{
-		Handler:                      http.TimeoutHandler(monitorRoutes(state, metrics), responseTimeout, "this node does not respond\n"),
+		Handler:                      http.TimeoutHandler(h, responseTimeout, "this node does not respond\n"),
 		ReadTimeout:                  readTimeout,
 		WriteTimeout:                 2 * responseTimeout,
 		IdleTimeout:                  idleTimeout,
@@ -67,7 +67,8 @@ func (m *Monitor) Close() {
 	<-m.done
 }
 
-func monitorRoutes(state *State, metrics *Metrics) http.Handler {
+// MonitorHandler serves the probes and the metrics.
+func MonitorHandler(state *State, metrics *Metrics) http.Handler {
 	gather := prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
 		if state.Report().Running {
 			return metrics.node.Gather()

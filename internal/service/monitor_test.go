@@ -17,7 +17,7 @@ func startMonitor(t *testing.T, s *State) *Monitor {
 	t.Helper()
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "of_the_node"}))
-	m, err := ServeMonitor("127.0.0.1:0", s, NewMetrics(s, registry))
+	m, err := ServeMonitor("127.0.0.1:0", MonitorHandler(s, NewMetrics(s, registry)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func TestIdleConnectionsDoNotLockProbesOut(t *testing.T) {
 }
 
 func TestTakenMonitorPortNamesTheSetting(t *testing.T) {
-	if _, err := ServeMonitor(startMonitor(t, NewState()).Addr(), NewState(), &Metrics{}); err == nil || !strings.Contains(err.Error(), "--monitor-addr") {
+	if _, err := ServeMonitor(startMonitor(t, NewState()).Addr(), http.NotFoundHandler()); err == nil || !strings.Contains(err.Error(), "--monitor-addr") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -75,7 +75,7 @@ func settingSource(f *pflag.Flag) string {
 
 // CheckProcess returns a usage error if a setting of the process cannot work.
 func (s *Server) CheckProcess() error {
-	mistakes := []error{CheckDebugAddr(s.DebugAddr), config.CheckListenAddr("monitor-addr", s.MonitorAddr)}
+	mistakes := []error{CheckDebugAddr(s.DebugAddr)}
 	if s.whenRemoved != "exit" && !s.WaitsWhenRemoved() {
 		mistakes = append(mistakes, fmt.Errorf("when-removed %q: want exit or wait", s.whenRemoved))
 	}
@@ -104,7 +104,7 @@ func (s *Server) WarnOfIgnoredSettings(flags *pflag.FlagSet, w io.Writer) {
 	}
 	_, inEnvironment := os.LookupEnv(flagparse.Variable("secret-file"))
 	if s.Node.Security.SecretFile == "" && (flags.Changed("secret-file") || inEnvironment) {
-		log.Warn("secret-file is set but empty, so this node has no secret and admits every client")
+		log.Warn("secret-file is set but empty, so this node has no secret")
 	}
 	if s.Node.Backups.Dir == "" && (flags.Changed("backup-interval") || flags.Changed("backup-keep")) {
 		log.Warn("backup-interval or backup-keep is set, but this node makes no backups: set backup-dir")

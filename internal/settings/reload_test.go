@@ -78,7 +78,7 @@ func TestReloadKeepsPrecedenceAndRestoresDefaults(t *testing.T) {
 }
 
 func TestReloadOfTheSameFileChangesNothing(t *testing.T) {
-	const text = "event-age: 7d\nmail-bytes: 8GiB\nallowed-hosts: [a, b]\n"
+	const text = "event-age: 7d\nmail-bytes: 8GiB\nallowed-hosts: [a, b]\ninsecure: true\n"
 	r := startWithFile(t, text, "--join", "n1,n2", "--join", "http://unusable", "--protection", "threshold=0.5,max_hold=1d",
 		"--protection", "service=web,threshold=0.3,fallback=true", "--max-message", "32KiB", "--dead-node-after", "2d", "--tenant-share", "100%", "--edge")
 	if got := r.mustReload(text); len(got.Changed)+len(got.NeedsRestart)+len(got.Overridden) > 0 {
@@ -129,5 +129,13 @@ func TestEveryRateIsReloadable(t *testing.T) {
 		if isRate != slices.Contains(reloadable, row.Name) && row.Name != "notify" && row.Name != "allowed-origins" {
 			t.Errorf("%s: is a field of api.Rates: %t, but the list reloadable disagrees", row.Name, isRate)
 		}
+	}
+}
+
+func TestReloadRefusesWhatTheNextStartWouldRefuse(t *testing.T) {
+	const exposed = "http-addr: ':7700'\n"
+	r := startWithFile(t, exposed+"insecure: true")
+	if _, err := r.reload(exposed); err == nil || !strings.Contains(err.Error(), "--insecure") {
+		t.Errorf("got %v, want an error that names --insecure", err)
 	}
 }

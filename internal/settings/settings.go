@@ -28,7 +28,6 @@ import (
 type Server struct {
 	Node        config.Config
 	DebugAddr   string // on which Go profiles are served; empty: not served
-	MonitorAddr string // on which probes and metrics are served in plain HTTP; empty: not served
 	whenRemoved string
 	logLevel    string
 	logFormat   string
@@ -51,7 +50,6 @@ func (s *Server) flags() *pflag.FlagSet {
 		addFlag(f, row)
 	}
 	f.StringVar(&s.DebugAddr, "debug-addr", "", "loopback address to serve Go profiles on, under /debug/pprof; off unless set")
-	f.StringVar(&s.MonitorAddr, "monitor-addr", "", "address to serve /healthz, /readyz and /metrics on, in plain HTTP and without a token, such as :7703; off unless set")
 	f.StringVar(&s.whenRemoved, "when-removed", "exit", "what a node does when it was removed or fenced: exit, or wait, which keeps a supervisor from restarting it in a loop")
 	f.StringVar(&s.logLevel, "log-level", "info", "lowest level to log: debug, info, warn or error")
 	f.StringVar(&s.logFormat, "log-format", "text", "log format: text or json")

@@ -50,6 +50,9 @@ type Config struct {
 	Pin         wire.Pin     // of the signing CA, for the text of new tokens
 	Audit       *slog.Logger // the audit log; discarded when nil
 
+	LocalOnly        bool // in mode Open: requests that came through a proxy are refused
+	RefuseTicketKeys bool // in mode Open: only the ticket keys that are stored can be added
+
 	OldPins []wire.Pin // of the CAs that are trusted but do not sign
 	// CertificateExpiry returns when the user's own TLS certificate expires; nil without one.
 	CertificateExpiry func() time.Time

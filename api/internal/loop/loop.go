@@ -297,10 +297,13 @@ func (l *Loop) answerRequest() verdict {
 	return hot
 }
 
-// checkHost tells whether the gate lets the request's Host in; when it does not, package
+// checkHost tells whether the gate lets the request's Host and proxy in; when it does not, package
 // http answers. It also turns the names of the request into strings.
 func (l *Loop) checkHost() bool {
 	q := &l.asked
+	if q.proxied && !l.server.gate.AdmitsProxies() {
+		return false
+	}
 	if string(q.host) != l.host {
 		host := string(q.host)
 		if !l.server.gate.Knows(host) {

@@ -70,7 +70,8 @@ type hotRequest struct {
 	trace           trace.Parent
 	body            []byte
 	background      bool
-	size            int // of all of it
+	proxied         bool // it has a header that proxies add
+	size            int  // of all of it
 
 	length                    int // of the body; 0 before it is known
 	typed, acceptable, traced bool
@@ -198,8 +199,10 @@ func (q *hotRequest) readField(name, value []byte) bool {
 		return markSeen(&q.background) && bytes.EqualFold(value, []byte("true"))
 	case "connection":
 		return bytes.EqualFold(value, []byte("keep-alive"))
-	case "user-agent", "accept-encoding", "accept-language", "tracestate", "baggage",
-		"forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip":
+	case "user-agent", "accept-encoding", "accept-language", "tracestate", "baggage":
+		return true
+	case "forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip":
+		q.proxied = true
 		return true
 	}
 	return false

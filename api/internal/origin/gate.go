@@ -1,4 +1,5 @@
 // Package origin protects a node from web pages: it checks Host and Origin, and implements CORS.
+// It also keeps proxies from a node that serves only its own machine.
 package origin
 
 import (
@@ -17,7 +18,8 @@ import (
 // 127.0.0.1 (DNS rebinding). Headers that proxies add, such as X-Forwarded-Host, never
 // let in a name that the operator has not listed.
 type Gate struct {
-	names map[string]bool
+	names     map[string]bool
+	localOnly bool // requests that came through a proxy are refused
 
 	// The keys of these are made by originKey.
 	origins map[string]bool // of this node, whatever the Host is
@@ -54,6 +56,10 @@ func NewGate(names []string) Gate {
 
 // Refuse returns the problem of a request that is not for this node, or nil.
 func (g Gate) Refuse(r *http.Request) *wire.Problem {
+	if p := g.refuseRemote(r); p != nil {
+		g.refusals.reportRemote(p)
+		return p
+	}
 	if r.Host == "" && r.ProtoAtLeast(1, 1) || r.Host != "" && !g.Knows(r.Host) { // health checks of HTTP/1.0 send none, browsers always do
 		return wire.NewProblem(wire.CodeForbidden,
 			"the Host "+problem.Quote(r.Host)+" is not an IP address, localhost, an advertised name or one of allowed-hosts: "+
@@ -82,18 +88,7 @@ func (g Gate) admits(origin string, r *http.Request) bool {
 		return g.sharesWith(origin) // an app shell
 	}
 	key := originKey(scheme, own)
-	return site == "" && own == withDefaultPort(r.Host, scheme) || g.origins[key] || g.proxied[key] && cameThroughProxy(r) || g.sharesWith(origin)
-}
-
-// cameThroughProxy tells whether a request has a header that proxies add. A page of another
-// origin cannot add one: no preflight allows it.
-func cameThroughProxy(r *http.Request) bool {
-	for _, name := range []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip"} {
-		if len(r.Header[name]) > 0 {
-			return true
-		}
-	}
-	return false
+	return site == "" && own == withDefaultPort(r.Host, scheme) || g.origins[key] || g.proxied[key] && proxyHeader(r) != "" || g.sharesWith(origin)
 }
 
 // originKey joins the results of parseOrigin.
@@ -102,8 +97,8 @@ func originKey(scheme, hostport string) string { return scheme + "://" + hostpor
 // Knows tells whether a Host header names this node.
 func (g Gate) Knows(hostport string) bool {
 	host := hostOf(hostport)
-	if _, err := netip.ParseAddr(host); err == nil {
-		return true
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return !g.localOnly || isLocal(ip)
 	}
 	return g.names[plainHost(host)]
 }

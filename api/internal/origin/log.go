@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 )
 
@@ -39,4 +40,14 @@ func (l *refusalLog) report(origin string) {
 		return
 	}
 	l.log.Warn("refused a request from a page of another origin", "origin", origin, "cure", cure)
+}
+
+// reportRemote logs the refusal of a request that came from another machine.
+func (l *refusalLog) reportRemote(p *wire.Problem) {
+	if l == nil {
+		return
+	}
+	if _, due := l.each.Allow(p.Reason); due {
+		l.log.Warn("refused a request that was not made on this machine", "error", p.Detail)
+	}
 }

@@ -36,9 +36,30 @@ func (s *TicketKeys) PostKey(ctx context.Context, r *exchange.Request) (exchange
 	}
 	sum := sha256.Sum256([]byte(r.NS + "\x00" + k.Public))
 	k.ID, k.NS, k.CreatedBy = hex.EncodeToString(sum[:8]), r.NS, r.Caller.TokenID()
+	if err := s.admitKey(ctx, &k); err != nil {
+		return exchange.Response{}, err
+	}
 	code, err := s.commit(ctx, &registry.AddTicketKey{Key: k}, &k)
 	r.Audit("ticket_key_add", err, "ns", k.NS, "subject", k.ID, "algorithm", k.Algorithm)
 	return exchange.Response{Status: exchange.GrantStatus(code == registry.OK), Body: showKey(&k)}, err
+}
+
+// admitKey refuses a key that is not stored yet, if this node takes no new ones.
+func (s *TicketKeys) admitKey(ctx context.Context, k *registry.TicketKey) error {
+	if !s.Access.RefuseTicketKeys {
+		return nil
+	}
+	if err := s.AwaitConsistency(ctx, backend.Leader); err != nil { // another node may just have added it
+		return err
+	}
+
+	var stored bool
+	s.Node.View(func(replica *registry.Replica, _ time.Duration) { _, stored = replica.TicketKey(k.NS, k.ID) })
+	if stored {
+		return nil
+	}
+	return problem.LocalOnly("this node has no secret, so a visitor who leaves the ticket out would have all rights, " +
+		"and the node cannot notice every proxy that lets visitors in")
 }
 
 // GetKeys lists the keys of the namespace that the query names, or of all that the caller manages.

@@ -188,6 +188,7 @@ func (s *Admin) describeFirstToken(replica *registry.Replica) registry.Token {
 // GetAccess tells callers who they are and what they may do.
 func (s *Admin) GetAccess(_ context.Context, r *exchange.Request) (exchange.Response, error) {
 	body := wire.Access{Mode: s.Access.Mode.String(), Permissions: r.Caller.UsablePermissions(), Rotating: len(s.Access.OldPins) > 0}
+	body.LocalOnly = s.Access.LocalOnly
 	if expiry := s.Access.CertificateExpiry; expiry != nil {
 		body.TLSCertExpiresAt = wire.Time(expiry().UnixMilli())
 	}

@@ -56,6 +56,7 @@ func inCluster(t *testing.T, size int, cfg config.Config, f func(t *testing.T, c
 			cfg.NodeID, cfg.DataDir, cfg.Throwaway, cfg.BootstrapExpect = fmt.Sprint("n", i+1), t.TempDir(), true, size
 			cfg.Advertise, cfg.RaftAddr, cfg.GossipAddr = host, host+":7701", host+":7702"
 			cfg.Network, cfg.GossipTransport = c.peers.Host(host), c.gossip.Transport(cfg.GossipAddr)
+			cfg.Security.Insecure = true
 			cfg.HTTPListener = must(cfg.Network.Listen(host + ":7700"))
 			n := must(node.Open(cfg))
 			ctx, stop := context.WithCancel(context.Background())

@@ -27,7 +27,9 @@ func newTicketKeyAddCmd() *cobra.Command {
 		Use:   "add FILE",
 		Short: "Register a public key for a namespace",
 		Long: `Register the public key in FILE, or on standard input if FILE is -. The key is in PEM, and is an Ed25519 key (EdDSA) or a
-P-256 key (ES256). Anybody with its private key can sign a ticket for any owner of the namespace. Adding a key again changes nothing.`,
+P-256 key (ES256). Anybody with its private key can sign a ticket for any owner of the namespace. Adding a key again changes nothing.
+
+A node of rollcall server takes a new key only if it has a secret or --insecure.`,
 		Example: "  openssl genpkey -algorithm ed25519 -out ticket.pem\n  openssl pkey -in ticket.pem -pubout | rollcall ticket-key add - --ns chat",
 	}, func(cmd *cobra.Command, r *command.Client, args []string) (err error) {
 		if key.PublicKey, err = readPublicKey(cmd.InOrStdin(), args[0]); err != nil {

@@ -80,6 +80,11 @@ func (v *endpointReport) checkReachable() finding {
 		return finding{verdictFail, "endpoint", fmt.Sprintf("a proxy responds at %s, not a node: %v", v.addr, v.err), command.AdviceForProxy(answer.Status)}
 	case v.err != nil && v.access != nil:
 		return finding{verdictFail, "token", fmt.Sprintf("the node at %s knows the token, but refuses the request: %v", v.addr, v.err), "name a namespace of the token with --ns or ROLLCALL_NS"}
+	case command.ReasonOf(v.err) == wire.ReasonLocalOnly:
+		return finding{
+			verdictFail, "secret", fmt.Sprintf("the node at %s serves only its own machine: %v", v.addr, v.err),
+			"give the node a secret or --insecure, or run doctor on its machine with a loopback address",
+		}
 	case clientsdk.CodeOf(v.err) == wire.CodeForbidden:
 		return finding{
 			verdictFail, "endpoint", fmt.Sprintf("the node at %s refuses requests to this address: %v", v.addr, v.err),

@@ -64,6 +64,7 @@ func (e *examination) checkSecurity() []finding {
 	var (
 		token   *wire.Token
 		clients []finding
+		exposed []string
 		byMode  = make(map[string][]string)
 	)
 	for _, name := range slices.Sorted(maps.Keys(e.nodes)) {
@@ -72,6 +73,9 @@ func (e *examination) checkSecurity() []finding {
 			continue
 		}
 		byMode[v.access.Mode] = append(byMode[v.access.Mode], name)
+		if v.access.Mode == wire.AccessOpen && !v.access.LocalOnly {
+			exposed = append(exposed, name)
+		}
 		if v.access.Token != nil {
 			token = v.access.Token
 		}
@@ -82,7 +86,7 @@ func (e *examination) checkSecurity() []finding {
 			clients = append(clients, v.checkPins()...)
 		}
 	}
-	out := checkModes(byMode)
+	out := checkModes(byMode, exposed)
 	if token != nil {
 		out = append(out, checkToken(token))
 	}
@@ -122,10 +126,11 @@ func checkCertificate(name string, expiry wire.Time) finding {
 }
 
 // checkModes judges the names of the nodes, which are grouped by their wire.Access.Mode.
-func checkModes(byMode map[string][]string) (out []finding) {
+// exposed has the nodes without a secret that serve other machines.
+func checkModes(byMode map[string][]string, exposed []string) (out []finding) {
 	if open := strings.Join(byMode[wire.AccessOpen], ", "); open != "" {
 		if len(byMode) == 1 {
-			return []finding{{verdictOK, "secret", "no secret on " + open + ": every client has all rights (fine on a trusted network)", ""}}
+			return []finding{checkExposure(open, exposed)}
 		}
 		out = append(out, finding{
 			verdictFail, "secret", "no secret on " + open + ", while other nodes have one",
@@ -142,6 +147,17 @@ func checkModes(byMode map[string][]string) (out []finding) {
 		out = append(out, finding{verdictOK, "secret", "TLS and tokens are required on " + required, ""})
 	}
 	return out
+}
+
+// checkExposure judges a cluster in which no node has a secret.
+func checkExposure(nodes string, exposed []string) finding {
+	if len(exposed) == 0 {
+		return finding{verdictOK, "secret", "no secret on " + nodes + ", so other machines are refused", ""}
+	}
+	return finding{
+		verdictWarn, "secret", "no secret on " + strings.Join(exposed, ", ") + ": everybody who reaches a node can read, change and erase all data",
+		"let only a trusted network reach the nodes, or run rollcall secret new, and restart each with --secret-file and --secret-mode permit, then prefer, then require",
+	}
 }
 
 func checkToken(token *wire.Token) finding {

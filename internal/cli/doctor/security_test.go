@@ -76,6 +76,21 @@ func TestDoctorNamesANodeThatWasLeftWithoutTheSecret(t *testing.T) {
 	}
 }
 
+func TestDoctorWarnsOfANodeThatIsOpenToOtherMachines(t *testing.T) {
+	e := healthyCluster()
+	for _, v := range e.reports {
+		v.access = &wire.Access{Mode: wire.AccessOpen, LocalOnly: true}
+	}
+	if got := e.checkSecurity()[0]; got.Verdict != verdictOK {
+		t.Errorf("got %+v, want ok for local nodes", got)
+	}
+
+	e.reports[1].access.LocalOnly = false
+	if got := e.checkSecurity()[0]; got.Verdict != verdictWarn || !strings.Contains(got.Found, "no secret on n2:") {
+		t.Errorf("got %+v, want a warning about n2", got)
+	}
+}
+
 func TestDoctorNamesOnlySomeOfManyClients(t *testing.T) {
 	v := endpointReport{node: "n1", unsecured: wire.UnsecuredClients{Clients: make([]wire.UnsecuredClient, 500)}}
 	if out := v.checkClients(); len(out) != maxNamedClients+1 || !strings.Contains(out[maxNamedClients].Found, "more such clients") {

@@ -21,19 +21,19 @@ func checkFile(t *testing.T, wantCode int, text string) (out, errOut string) {
 
 func TestSettingsAsPeopleWriteThem(t *testing.T) {
 	for text, want := range map[string]string{
-		"mail-bytes: 8GiB":                       "8589934592",
-		"mail-bytes: 2Gi":                        "2147483648",
-		"mail-bytes: 1.5 GB":                     "1500000000",
-		"max-message: 32kib":                     "32768",
-		"max-message: 0x1b":                      "27",
-		"tenant-share: 0%":                       "0",
-		"event-age: 7d":                          "168h0m0s",
-		"event-age: 1w1.5d30m":                   "204h30m0s",
-		"protection: threshold=0.5,max_hold=1d":  "threshold=0.5,max_hold=24h0m0s",
-		"join: n1 n2 n3":                         "[n1,n2,n3]",
-		"join: |\n  n1\n  n2:7712\n":             "[n1,n2:7712]",
-		"join: ['[::1]', '[::1]:7712', a_b.c.]":  "[[::1],[::1]:7712,a_b.c.]",
-		"allowed-hosts: https://a.example/, b:8": "[https://a.example/,b:8]",
+		"mail-bytes: 8GiB":                      "8589934592",
+		"mail-bytes: 2Gi":                       "2147483648",
+		"mail-bytes: 1.5 GB":                    "1500000000",
+		"max-message: 32kib":                    "32768",
+		"max-message: 0x1b":                     "27",
+		"tenant-share: 0%":                      "0",
+		"event-age: 7d":                         "168h0m0s",
+		"event-age: 1w1.5d30m":                  "204h30m0s",
+		"protection: threshold=0.5,max_hold=1d": "threshold=0.5,max_hold=24h0m0s",
+		"join: n1 n2 n3":                        "[n1,n2,n3]",
+		"join: |\n  n1\n  n2:7712\n":            "[n1,n2:7712]",
+		"join: ['[::1]', '[::1]:7712', a_b.c.]": "[[::1],[::1]:7712,a_b.c.]",
+		"allowed-hosts: https://a.example/, b:8\ninsecure: true": "[https://a.example/,b:8]",
 	} {
 		key, _, _ := strings.Cut(text, ":")
 		for _, saved := range []string{text, clitest.AsPowerShellSaves(text)} {

@@ -24,7 +24,7 @@ import (
 const anyLoopbackPort = "127.0.0.1:0"
 
 func newDevCmd(version string) *cobra.Command {
-	s := settings.Server{Node: config.Config{Version: version}}
+	s := settings.Server{Node: config.Config{Version: version, Dev: true}}
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a single local node for development",
@@ -32,7 +32,7 @@ func newDevCmd(version string) *cobra.Command {
 removes it on exit, unless --data-dir names a directory.
 
 With --demo it runs three nodes with example services, machines, jobs, a lock, people and devices, and prints their alerts.
-It then accepts only --http-addr, --log-level and --log-format.`,
+It then accepts only --http-addr, --insecure, --log-level and --log-format.`,
 		Example: `  rollcall dev
   rollcall dev --demo
   rollcall dev --data-dir data --notify slack=@slack.url`,

@@ -38,7 +38,7 @@ func runDemo(cmd *cobra.Command, s *settings.Server) error {
 		out := cmd.OutOrStdout()
 		fmt.Fprintln(out, "Starting three nodes and their clients.")
 		return demo.Run(ctx, demo.Config{
-			Listener: listener, DataDir: dir, Version: s.Node.Version, Logger: s.Node.Logger,
+			Listener: listener, DataDir: dir, Version: s.Node.Version, Logger: s.Node.Logger, Insecure: s.Node.Security.Insecure,
 			OnReady: func() { printDemoBanner(out, command.LocalEndpoint(listener.Addr().String()), dir) },
 			OnAlert: func(text string) {
 				fmt.Fprintf(out, "Alert at %s\n%s\n\n", time.Now().Format(time.TimeOnly), strings.TrimSpace(text))
@@ -53,7 +53,7 @@ func checkDemoSettings(flags *pflag.FlagSet, httpAddr string) error {
 	var unfit []string
 	flags.Visit(func(f *pflag.Flag) {
 		switch f.Name {
-		case "demo", "config", "http-addr", "log-level", "log-format":
+		case "demo", "config", "http-addr", "insecure", "log-level", "log-format":
 			return
 		}
 		name := "--" + f.Name
@@ -63,7 +63,7 @@ func checkDemoSettings(flags *pflag.FlagSet, httpAddr string) error {
 		unfit = append(unfit, name)
 	})
 	if len(unfit) > 0 {
-		return exit.Usagef("--demo sets up its own nodes and takes only --http-addr, --log-level and --log-format: remove %s", strings.Join(unfit, ", "))
+		return exit.Usagef("--demo sets up its own nodes and takes only --http-addr, --insecure, --log-level and --log-format: remove %s", strings.Join(unfit, ", "))
 	}
 	if !settings.IsLoopback(httpAddr) {
 		return exit.Usagef("http-addr %q: --demo needs a loopback address, such as 127.0.0.1:7700, because anybody who reaches it can kill its nodes", httpAddr)

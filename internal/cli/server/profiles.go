@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/settings"
 )
 
@@ -30,7 +31,7 @@ type profileServer struct {
 
 // listenForProfiles binds the port. If addr is empty it returns nil, which is a
 // server that does nothing. An address that is not on loopback is a usage error.
-func listenForProfiles(addr string) (*profileServer, error) {
+func listenForProfiles(addr string, security *config.Security) (*profileServer, error) {
 	if addr == "" {
 		return nil, nil
 	}
@@ -46,7 +47,7 @@ func listenForProfiles(addr string) (*profileServer, error) {
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-	return &profileServer{&http.Server{Handler: api.GuardHandler(mux), ReadHeaderTimeout: 5 * time.Second}, listener}, nil
+	return &profileServer{&http.Server{Handler: guardPort(security, api.GuardHandler(mux)), ReadHeaderTimeout: 5 * time.Second}, listener}, nil
 }
 
 // serve serves profiles until ctx is done. Meanwhile the runtime samples where

@@ -3,10 +3,12 @@ package server
 import (
 	"net/http/httptest"
 	"testing"
+
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 func TestDebugPortChecksHost(t *testing.T) {
-	p, err := listenForProfiles("127.0.0.1:0")
+	p, err := listenForProfiles("127.0.0.1:0", &config.Security{})
 	if err != nil {
 		t.Fatal(err)
 	}

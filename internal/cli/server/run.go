@@ -27,11 +27,14 @@ func runNode(cmd *cobra.Command, s *settings.Server, cfg config.Config, hangups 
 	if err := s.CheckProcess(); err != nil {
 		return err
 	}
+	if err := config.CheckValues(cfg); err != nil { // before the monitor port opens
+		return exit.WithCode(exit.Usage, err)
+	}
 	limitMemory(log)
 	cfg.Registry = prometheus.NewRegistry()
 	metrics := service.NewMetrics(state, cfg.Registry)
-	if s.MonitorAddr != "" {
-		monitor, err := service.ServeMonitor(s.MonitorAddr, state, metrics)
+	if cfg.MonitorAddr != "" {
+		monitor, err := service.ServeMonitor(cfg.MonitorAddr, guardPort(&cfg.Security, service.MonitorHandler(state, metrics)))
 		if err != nil {
 			return namePortOwner(err)
 		}
@@ -58,8 +61,8 @@ func runNode(cmd *cobra.Command, s *settings.Server, cfg config.Config, hangups 
 
 // serveNode opens a node and runs it until ctx is done or the node fails.
 func serveNode(ctx context.Context, cfg config.Config, debugAddr string, state *service.State, reloads *reloader, ready func(*node.Node)) error {
-	warnOfOpenPorts(cfg.Logger, &cfg)
-	profiles, err := listenForProfiles(debugAddr)
+	warnOfOpenAccess(&cfg)
+	profiles, err := listenForProfiles(debugAddr, &cfg.Security)
 	if err != nil {
 		return err
 	}
@@ -67,7 +70,7 @@ func serveNode(ctx context.Context, cfg config.Config, debugAddr string, state *
 	if err := node.ConnectTelemetry(cfg.Registry); err != nil {
 		return err
 	}
-	cfg.StartupHandler = service.StartupHandler(state)
+	cfg.StartupHandler = guardPort(&cfg.Security, service.StartupHandler(state))
 	n, err := node.OpenWhenResolved(ctx, cfg, observedResolver{state})
 	err = disk.ExplainReadOnly(err)
 	if errors.Is(err, context.Canceled) {

@@ -4,7 +4,6 @@ package server
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"os"
 	"syscall"
@@ -29,10 +28,13 @@ func newServerCmd(version string) *cobra.Command {
 		Long: `Run a node of a cluster. On SIGINT or SIGTERM it transfers leadership, leaves the cluster's gossip and stops; a second
 signal stops it immediately. On SIGHUP it reloads the log level, the rate limits and the receivers from its configuration file.
 
+Without --secret-file a node serves only its own machine, unless it gets --insecure.
+
 Every flag is also an environment variable (--data-dir is ROLLCALL_DATA_DIR) and a key in the YAML file that
 --config names. A flag overrides the variable, and the variable overrides the file.`,
-		Example: "  rollcall server --node-id n1 --data-dir /var/lib/rollcall --bootstrap-expect 3 --join n1,n2,n3 \\\n" +
-			"    --http-addr :7700 --raft-addr :7701 --gossip-addr :7702 --advertise n1",
+		Example: "  rollcall secret new --out cluster.secret    # once; copy it to every node\n" +
+			"  rollcall server --node-id n1 --data-dir /var/lib/rollcall --bootstrap-expect 3 --join n1,n2,n3 \\\n" +
+			"    --http-addr :7700 --raft-addr :7701 --gossip-addr :7702 --advertise n1 --secret-file cluster.secret",
 		SuggestFor: []string{"start", "serve"},
 	}
 	check := cmd.Flags().Bool("check-config", false, "validate the settings, print each with its source, and exit")
@@ -64,30 +66,6 @@ func runServer(cmd *cobra.Command, s *settings.Server, hangups <-chan os.Signal)
 	return runNode(cmd, s, s.NodeConfig(), hangups, func(n *node.Node) {
 		s.Node.Logger.Info("ready", "http", n.HTTPAddr())
 	})
-}
-
-// warnOfOpenPorts logs a warning for every port that other machines can reach,
-// unless the node requires encryption and authentication.
-func warnOfOpenPorts(log *slog.Logger, cfg *config.Config) {
-	switch {
-	case cfg.Security.Required():
-		return
-	case cfg.Security.SecretFile != "":
-		log.Warn("this node still accepts plain text, and requests without a token have all rights: continue with --secret-mode require",
-			"mode", cfg.Security.SecretMode)
-		return
-	}
-	for _, bound := range []struct{ setting, addr string }{
-		{"http-addr", cfg.HTTPAddr},
-		{"raft-addr", cfg.RaftAddr},
-		{"gossip-addr", cfg.GossipAddr},
-		{"consul-addr", cfg.Consul.Addr},
-	} {
-		if bound.addr != "" && !settings.IsLoopback(bound.addr) {
-			log.Warn("other machines can reach this port, and it has no encryption or authentication: let only a trusted network reach it, or set --secret-file",
-				"setting", bound.setting, "address", bound.addr)
-		}
-	}
 }
 
 // namePortOwner adds the process that holds the port to an "address already in

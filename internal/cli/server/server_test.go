@@ -16,6 +16,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 var rollcall = clitest.Of(func() []*cobra.Command { return Commands("dev") })
@@ -96,7 +97,7 @@ func tuneForAWhile(t *testing.T) {
 // TestProfilesAreServed: profiles of the heap and of blocked goroutines are served until
 // ctx is done.
 func TestProfilesAreServed(t *testing.T) {
-	p, err := listenForProfiles("127.0.0.1:0")
+	p, err := listenForProfiles("127.0.0.1:0", &config.Security{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,13 +129,13 @@ func TestProfilesAreServed(t *testing.T) {
 // TestProfilesAreServedOnLoopbackOnly: profiles show what is in memory.
 func TestProfilesAreServedOnLoopbackOnly(t *testing.T) {
 	for _, addr := range []string{":6060", "0.0.0.0:6060", "192.0.2.1:6060", "6060"} {
-		_, err := listenForProfiles(addr)
+		_, err := listenForProfiles(addr, &config.Security{})
 		var exited *exit.Error
 		if !errors.As(err, &exited) || exited.Code != exit.Usage || !strings.Contains(err.Error(), "debug-addr") {
 			t.Errorf("%s: %v", addr, err)
 		}
 	}
-	if p, err := listenForProfiles(""); p != nil || err != nil {
+	if p, err := listenForProfiles("", &config.Security{}); p != nil || err != nil {
 		t.Errorf("without an address: %v, %v", p, err)
 	}
 }

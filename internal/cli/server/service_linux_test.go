@@ -15,13 +15,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
-// inProcess is rollcall dev, running in the process of the test.
+// inProcess is rollcall dev or rollcall server, running in the process of the test.
 type inProcess struct {
 	t   *testing.T
 	log string // path
@@ -29,13 +31,17 @@ type inProcess struct {
 
 func startInProcess(t *testing.T, args ...string) *inProcess {
 	t.Helper()
+	return startCommand(t, newDevCmd("dev"), append(args, "--monitor-addr", anyLoopbackPort)...)
+}
+
+func startCommand(t *testing.T, cmd *cobra.Command, args ...string) *inProcess {
+	t.Helper()
 	p := &inProcess{t: t, log: filepath.Join(t.TempDir(), "log")}
 	log, err := os.Create(p.log)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := newDevCmd("dev")
-	cmd.SetArgs(append(args, "--http-addr", anyLoopbackPort, "--monitor-addr", anyLoopbackPort))
+	cmd.SetArgs(append(args, "--http-addr", anyLoopbackPort))
 	cmd.SetOut(log)
 	cmd.SetErr(log)
 	done := make(chan error)

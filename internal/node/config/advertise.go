@@ -76,6 +76,9 @@ func (c *Config) ReplaceHost(name, ip string) {
 
 // HostNames returns the names by which clients may call this node.
 func (c *Config) HostNames() []string {
+	if c.Security.LocalOnly() {
+		return []string{c.Advertise} // the default NodeID is the name by which other machines call a proxy on this one
+	}
 	return append([]string{c.Advertise, c.NodeID}, c.AllowedHosts...)
 }
 

@@ -57,6 +57,16 @@ func CheckStart(c Config) error {
 	return errors.Join(err, c.checkAuditPath())
 }
 
+// CheckValues is the part of [CheckStart] that reads no credentials, which may come from a pipe.
+// Its error wraps [ErrInvalid].
+func CheckValues(c Config) error {
+	c.SetDefaults()
+	if err := c.Validate(); err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	return nil
+}
+
 // requiref returns nil if ok is true, else an error with that text.
 func requiref(ok bool, format string, args ...any) error {
 	if ok {
@@ -291,7 +301,7 @@ func (c *Config) checkSecretIsKept() error {
 	// A directory that cannot be read cannot be opened either, and is reported then.
 	secured, _ := raftstore.IsSecured(c.DataDir)
 	return requiref(!secured, "the data in %s belongs to a secured cluster, but this node has no secret: name it with --secret-file, "+
-		"or start once with --allow-no-secret to serve the data to everybody", c.DataDir)
+		"or start once with --allow-no-secret to serve the data without tokens", c.DataDir)
 }
 
 // checkAuditPath finds a wrong path without creating the file. The data directory need not

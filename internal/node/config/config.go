@@ -35,6 +35,9 @@ type Config struct {
 	HTTPAddr   string // host:port to bind for clients
 	RaftAddr   string // host:port to bind for other nodes
 	GossipAddr string // host:port to bind for gossip, TCP and UDP
+	// MonitorAddr is the host:port for probes and metrics; empty for none. The process binds it, since
+	// it responds before and after the node runs.
+	MonitorAddr string
 
 	// Advertise is the host name or IP by which other nodes reach this one; the
 	// ports are those that were bound. See AdvertisedHost if it is empty.
@@ -109,6 +112,7 @@ type Config struct {
 	// own rules, so all voters should have the same.
 	Protection []registry.Protection
 
+	Dev  bool // the node belongs to rollcall dev
 	Demo bool // the node belongs to rollcall dev --demo, whose controls the dashboard then shows
 
 	// Throwaway marks a single node that lives for one test. It elects itself without waiting
@@ -150,7 +154,7 @@ type Mail struct {
 }
 
 // Security holds the settings that secure a node. With none of them the node speaks plain
-// text and admits every client.
+// text and admits every client of its own machine.
 type Security struct {
 	SecretFile string // holds the cluster's secrets; read at the start
 	SecretMode string // permit, prefer or require

@@ -72,6 +72,7 @@ func (c *Config) Settings() []Setting {
 		row("backup-dir", &c.Backups.Dir, "", "directory to which this node writes scheduled backups; off unless set").as(FormPath),
 		row("backup-interval", &c.Backups.Interval, 6*time.Hour, "time between two scheduled backups", atLeast(time.Second)),
 		row("backup-keep", &c.Backups.Keep, 28, "number of scheduled backups to keep", between(1, 10_000)),
+		row("monitor-addr", &c.MonitorAddr, "", "address to serve /healthz, /readyz and /metrics on, in plain HTTP and without a token, such as :7703; off unless set", CheckListenAddr),
 		row("service-metrics", &c.ServiceMetrics, 500, "maximum number of services, of locks, and of things in trouble that get their own series in /metrics; -1 means none",
 			within(-1, 100_000, "a number of services, or -1 for none")),
 		row("metrics-name-all", &c.MetricsNameAll, false, "let rollcall_trouble name machines, jobs, instances and devices, and not only services and locks"),
@@ -168,7 +169,6 @@ func (c *Config) Validate() error {
 		requiref(m.Bytes >= int64(m.MaxMessage), "mailbox-bytes %d: want at least max-message %d", m.Bytes, m.MaxMessage),
 		requiref(m.TotalBytes >= m.Bytes, "mail-bytes %d: want at least mailbox-bytes %d", m.TotalBytes, m.Bytes),
 		c.checkBackupDir(),
-		c.checkSecretIsKept(),
 		requiref(secured || s.SecretMode == "", "secret-mode is set, but no secret: make one with rollcall secret new, and name it with --secret-file"),
 		requiref((s.TLSCert == "") == (s.TLSKey == ""), "tls-cert and tls-key must be set together: set both or neither"),
 		requiref(secured || c.Rates.Requests == 0 && c.Rates.Renewals == 0, "token-rate and token-renewal-rate limit tokens, which need --secret-file"),
@@ -180,7 +180,7 @@ func (c *Config) Validate() error {
 	if c.Consul.Addr != "" {
 		mistakes = append(mistakes, c.ConsulConfig().Validate())
 	}
-	return errors.Join(mistakes...)
+	return errors.Join(append(mistakes, c.checkExposure())...)
 }
 
 // Setting is a row of [Config.Settings].
