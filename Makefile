@@ -327,6 +327,11 @@ test-kubernetes: export PATH := $(CURDIR)/dist/tools/bin:$(PATH)
 test-kubernetes: build $(if $(FULL),dist/rollcall-$(RELEASED)/rollcall) ## the Helm chart, its guide and deploy/kubernetes in a real Kubernetes; as root, after .ci/run install. FULL=1 runs all scenarios, RUN= some
 	ROLLCALL_UPGRADE_FROM=$(RELEASED) TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 3 -timeout 60m -run '$(RUN)' $(TESTFLAGS) ./tests/kubernetes
 
+.PHONY: test-closed
+test-closed: export PATH := $(CURDIR)/dist/tools/bin:$(PATH)
+test-closed: build ## try each documented way to start a node or an agent from another network namespace; as root, with Helm, Compose v2, iptables and nginx
+	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 6 $(TESTFLAGS) ./tests/closed
+
 .PHONY: test-packages
 test-packages: dist ## install, upgrade and remove the .deb and the .rpm in a clean Debian that runs systemd; as root
 	$(GO) test -tags deploy -count 1 ./tests/packages
