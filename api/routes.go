@@ -315,7 +315,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathJobs + slashID, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness), id: params.IsID, response: short, handle: s.jobs.GetJob,
+			Query: slices.Concat(inNS, freshness), id: params.IsID, response: short, devices: true, handle: s.jobs.GetJob,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathJobs + slashID + "/runs", operation: access.OpRegister, Kind: Write,

@@ -14,7 +14,7 @@ import (
 // from docs/operating/security.md. Every other one must refuse a device, so a new route is closed.
 var deviceRequests = []string{
 	"PUT /v1/leases/{id}", "GET /v1/leases/{id}", "PATCH /v1/leases/{id}", "DELETE /v1/leases/{id}",
-	"POST /v1/leases/{id}/heartbeat", "POST /v1/registrations",
+	"POST /v1/leases/{id}/heartbeat", "POST /v1/registrations", "GET /v1/leases/{id}/history", "GET /v1/jobs/{id}",
 	"GET /v1/mailboxes/{id}", "GET /v1/mailboxes/{id}/messages", "GET /v1/mailboxes/{id}/messages/{msg}",
 	"POST /v1/mailboxes/{id}/ack", "POST /v1/mailboxes/{id}/nack",
 	"GET /v1/mailboxes/{id}/dead", "POST /v1/mailboxes/{id}/dead/{msg}/requeue",
@@ -80,5 +80,44 @@ func TestDeviceReachesOnlyItsOwnLeaseAndMail(t *testing.T) {
 				conn.Close()
 			}
 		}
+	})
+}
+
+func (s *securedCluster) createValveToken() string {
+	asked := wire.NewToken{Role: wire.RoleDevice, Namespaces: []string{wire.DefaultNS}, IDs: []string{"valve-7"}, Services: []string{"valves"}}
+	return s.createToken(asked).Token
+}
+
+func TestDeviceChecksANodeWithoutSeeingItsList(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		s := c.startSecuredNodes(1)
+		token := s.createValveToken()
+
+		before := s.admin.expect(token, "HEAD /v1/alive?limit=1", "", 200, "")
+		if got := before.header.Get(wire.HeaderLeader); got == "" {
+			c.t.Errorf("got the headers %v, want the leader among them", before.header)
+		}
+
+		s.grantAsAdmin("valve-8", `{"service":"valves"}`)
+		after := s.admin.expect(token, "HEAD /v1/alive?limit=1", "", 200, "")
+		for _, name := range []string{"Content-Length", "ETag"} {
+			if got, want := after.header.Get(name), before.header.Get(name); got != want {
+				c.t.Errorf("%s with another valve: got %q, want %q as without one", name, got, want)
+			}
+		}
+
+		s.admin.expect(token, "GET /v1/alive?limit=1", "", 403, "has the role device")
+		s.admin.expect(token, "HEAD /v1/alive?ns=chat", "", 403, "")
+	})
+}
+
+func TestConsulAPIRefusesADevice(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		s := c.startSecuredNodes(1)
+		valve := c.startConsul(c.awaitLeader())
+		valve.token = s.createValveToken()
+
+		valve.want(`PUT agent/service/register {"ID":"valve-7","Name":"valves"}`, 403, "has the role device")
+		valve.want("GET catalog/services", 403, "has the role device")
 	})
 }
