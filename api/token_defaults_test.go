@@ -56,7 +56,7 @@ func TestServiceTokenEntersOnlyTheServicesThatItNames(t *testing.T) {
 
 	s.do("PUT", "/v1/leases/db-1", `{}`, none).refuses(wire.CodeForbidden) // a takeover
 	s.do("POST", "/v1/leases", `{"lock":"scheduler"}`, none).is(201)
-	s.do("POST", "/v1/leases/backup/ping", "", none).is(200)
+	s.do("POST", "/v1/leases/backup/ping", "", none).is(201)
 
 	if got := into[wire.Access](s.do("GET", "/v1/access", "", none).is(200)).Token; !got.NoServices || got.Services != nil {
 		t.Errorf("got %+v, want no_services and no list", got)

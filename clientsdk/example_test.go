@@ -306,7 +306,7 @@ func ExampleClient_CreateToken() {
 	client, _ := clientsdk.New(clientsdk.ConfigFromEnv())
 	defer client.Close()
 
-	created, err := client.CreateToken(ctx, wire.NewToken{Role: wire.RoleService, IDs: []string{"web-*"}})
+	created, err := client.CreateToken(ctx, wire.NewToken{Role: wire.RoleService, IDs: []string{"web-*"}, Services: []string{"web"}})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -66,7 +66,7 @@ var flagTopics = map[string][]topic{
 		{"What to silence", "id service machine tag"},
 		{"Planned silences", "from schedule tz planned"},
 	},
-	"token create":   {{commonFlags, "role name expires"}, {"Scope", "ns id service backup"}},
+	"token create":   {{commonFlags, "role name expires"}, {"Scope", "ns id service send-to backup"}},
 	"ticket-key add": {{commonFlags, "ns name"}},
 	"bench":          benchTopics,
 	"bench renew":    benchTopics,

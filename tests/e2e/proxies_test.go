@@ -83,9 +83,13 @@ func startProxiedCluster(t *testing.T, mode, binary string, proxies int) proxied
 	}
 	c.awaitReady(t, 30*time.Second)
 	if mode == "secured" {
+		create := []string{"token", "create", "--role", "service", "--id", "*", "--service", "*", "-o", "json", "--ns", "default"}
+		for _, program := range proxyPrograms {
+			create = append(create, "--ns", program.Name) // the last release does not know --ns '*'
+		}
 		eventually(t, patience, "the cluster creates a token", func() bool { // once it has raised its rules level
 			var created wire.CreatedToken
-			out, _ := c.commandWith(binary, "token", "create", "--role", "service", "--id", "*", "-o", "json")
+			out, _ := c.commandWith(binary, create...)
 			err := json.Unmarshal([]byte(out), &created)
 			c.token = created.Token
 			return err == nil

@@ -216,7 +216,7 @@ func TestReleasedClusterBecomesSecured(t *testing.T) {
 
 	c.restartEach(t, s, "permit")
 	c.useSecret(t, s)
-	token := c.createToken(t, "--role", "service", "--id", "web-*").Token
+	token := c.createToken(t, "--role", "service", "--id", "web-*", "--service", "carried").Token
 	checkSDK := carryBothWays(t, clientsdk.Config{Endpoints: c.endpoints(), Token: token})
 
 	c.restartEach(t, s, "prefer")
@@ -252,7 +252,7 @@ func TestSecretIsRotatedUnderClients(t *testing.T) {
 	old, next := newSecret(t), newSecret(t)
 	c := startSecured(t, 3, old)
 	f := launch(t, c.endpoints(), 50, 10*time.Second, time.Second)
-	token := c.createToken(t, "--role", "service", "--id", "web-*").Token
+	token := c.createToken(t, "--role", "service", "--id", "web-*", "--service", "carried").Token
 	tokenFile := filepath.Join(t.TempDir(), "token")
 	writePrivateFile(t, tokenFile, token)
 	checkSDK := carryBothWays(t, clientsdk.Config{Endpoints: c.endpoints(), TokenFile: tokenFile})

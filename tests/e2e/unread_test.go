@@ -43,7 +43,7 @@ func TestUnreadResponsesHurtNoOtherTenant(t *testing.T) {
 	p.startWithin(unreadMemory)
 	c.awaitReady(t, 30*time.Second)
 	token := c.createToken(t, "--role", "gateway", "--ns", "chat", "--id", "*").Token
-	neighbor := c.createToken(t, "--role", "service", "--ns", "shop", "--id", "*").Token
+	neighbor := c.createToken(t, "--role", "service", "--ns", "shop", "--id", "*", "--service", "web").Token
 	ticket := signTicket(t, p, "chat", "eve")
 	ids := registerHeavy(t, p, token)
 

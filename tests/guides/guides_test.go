@@ -21,11 +21,18 @@ func TestGuides(t *testing.T) {
 }
 
 func runRecipes(s *site) {
-	s.token = s.createToken(s.code("locks", "sh", "token create"))
-	for name, recipe := range lockRecipes {
-		s.inNamespace("lock-"+name, name, recipe)
+	withLockToken := func(recipe func(*site)) func(*site) {
+		return func(s *site) {
+			s.token = s.createToken(s.code("locks", "sh", "token create"))
+			s.awaitEverywhere("rollcall locks")
+			recipe(s)
+		}
 	}
-	s.inNamespace("lock-leader", "default", findLeader)
+
+	for name, recipe := range lockRecipes {
+		s.inNamespace("lock-"+name, name, withLockToken(recipe))
+	}
+	s.inNamespace("lock-leader", "default", withLockToken(findLeader))
 	s.inNamespace("discovery", "discovery", findInstances)
 	s.inNamespace("presence", "chat", runBots)
 	s.inNamespace("cron", "cron", reportRuns)

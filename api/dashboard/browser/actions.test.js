@@ -95,7 +95,7 @@ test('a token has only the actions and matches of its role and bindings, and sig
   await tab.visit('#/', /^All is well$/);
 
   await tab.button('As reader').click();
-  await signIn({ role: 'service', ids: ['web-1'] });
+  await signIn({ role: 'service', ids: ['web-1'], services: ['*'] });
   assert.deepEqual(await listActions('web-1'), ['Drain…']);
 
   await tab.button('As service').click();

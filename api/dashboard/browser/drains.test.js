@@ -47,7 +47,7 @@ test('a token that may not end a kept drain is told so', async (t) => {
   await register(node, 'web-1');
   await eventually(() => node.request('PUT', '/v1/drains/web-1', {}));
   await tab.visit('#/lease/web-1', /asks for a token/);
-  await tab.page.getByLabel('Token', { exact: true }).fill((await node.request('POST', '/v1/tokens', { role: 'service', ids: ['web-1'] })).token);
+  await tab.page.getByLabel('Token', { exact: true }).fill((await node.request('POST', '/v1/tokens', { role: 'service', ids: ['web-1'], services: ['*'] })).token);
   await tab.page.keyboard.press('Enter');
 
   await tab.expectText('.drains', 'web-1 is kept out of traffic');

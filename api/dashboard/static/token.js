@@ -60,7 +60,7 @@ export function tokenPrompt(useToken) {
       <p id="token-note" class="soft">It stays in this tab until you sign out, close it or reload it, and goes to this node only.</p>
       ${store.access ? html`<p><button type="button" class="link" @click=${keepToken}>Go back</button></p>` : nothing}
     </form>
-    <p>If you have no token, an admin of the cluster can create a read-only one:</p>
-    ${commandBox('rollcall token create --role reader')}
+    <p>If you have no token, an admin of the cluster can create one that reads all namespaces:</p>
+    ${commandBox("rollcall token create --role reader --ns '*'")}
   </div>`;
 }

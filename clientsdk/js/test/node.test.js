@@ -121,7 +121,7 @@ describe('a backend', { concurrency: 4 }, () => {
   });
 
   test('keeps its lease and its lock when the token file is replaced after a revocation', async (t) => {
-    const [first, second] = await Promise.all(['a', 'b'].map((name) => secured.request('POST', '/v1/tokens', { name, role: 'service', ids: ['*'] })));
+    const [first, second] = await Promise.all(['a', 'b'].map((name) => secured.request('POST', '/v1/tokens', { name, role: 'service', namespaces: ['*'], ids: ['*'], services: ['web'] })));
     const file = save(first.token);
     const me = await fromEnv(t, { ADDR: secured.address, TOKEN_FILE: file, NS: namespace() });
     const lease = await me.register(web);

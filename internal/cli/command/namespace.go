@@ -241,8 +241,9 @@ func (c *Connection) KeepNamespace(cmd *cobra.Command, locks func() bool) {
 
 // adviseNamespace continues the refusal of a namespace with the flag that helps, unless it has that already.
 func adviseNamespace(err error) string {
-	if namespaces := boundNamespaces(err); namespaces != nil && !strings.Contains(err.Error(), "--ns") {
-		return ", or name a namespace of this token with --ns " + namespaces[0]
+	const advice = ", or name a namespace of this token with --ns "
+	if namespaces := boundNamespaces(err); namespaces != nil && !strings.Contains(err.Error(), advice) {
+		return advice + namespaces[0]
 	}
 	return ""
 }
