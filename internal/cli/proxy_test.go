@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"net/url"
 	"os"
 	"regexp"
@@ -45,7 +44,7 @@ func TestScriptsBehindAProxy(t *testing.T) {
 
 // startPathProxy starts a proxy that passes only the exposed paths, and returns its URL.
 func startPathProxy(env *testscript.Env, exposed *regexp.Regexp, refusals *atomic.Int64) string {
-	node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: env.Getenv("NODE")})
+	node := newSilentProxy(&url.URL{Scheme: "http", Host: env.Getenv("NODE")})
 	node.ModifyResponse = func(res *http.Response) error {
 		if res.StatusCode >= http.StatusBadRequest {
 			refusals.Add(1)

@@ -120,9 +120,11 @@ func awaitSuccess(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// startNode starts the node of a script. It has no secret if secretMode is empty.
+// startNode starts the node of a script. It has no secret if secretMode is empty, and is insecure
+// if the script has a file of that name.
 func startNode(env *testscript.Env, secretMode string) error {
-	scheme, security := "http://", config.Security{Insecure: true} // some scripts use a proxy
+	_, missing := os.Stat(env.WorkDir + "/insecure")
+	scheme, security := "http://", config.Security{Insecure: missing == nil}
 	if secretMode != "" {
 		scheme, security = "https://", config.Security{SecretFile: env.WorkDir + "/cluster.secret", SecretMode: secretMode}
 		if err := os.WriteFile(security.SecretFile, []byte(secret.New()), 0o600); err != nil {
@@ -154,10 +156,15 @@ func startNode(env *testscript.Env, secretMode string) error {
 	return n.Ready(ready)
 }
 
+// newSilentProxy returns a proxy that adds no header, so that a node without a secret serves it.
+func newSilentProxy(target *url.URL) *httputil.ReverseProxy {
+	return &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
+}
+
 // startLink returns the URL of a proxy to a node. It breaks every request while the file cut exists.
 func startLink(env *testscript.Env, node string) string {
 	target, _ := url.Parse(node)
-	proxy := httputil.NewSingleHostReverseProxy(target)
+	proxy := newSilentProxy(target)
 	proxy.ErrorHandler = func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) }
 	link := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, err := os.Stat(env.WorkDir + "/cut"); err == nil {
