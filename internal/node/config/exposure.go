@@ -51,7 +51,13 @@ Make one secret, and give it to every node. If the cluster already runs, begin w
     rollcall secret new --out cluster.secret
     export ROLLCALL_SECRET_FILE=cluster.secret    # or add --secret-file cluster.secret
 Or, on a trusted network, give all rights to everybody who reaches this node:
-    export ROLLCALL_INSECURE=true                 # or add --insecure`
+    export ROLLCALL_INSECURE=true                 # or add --insecure
+
+A container does not see these exports. With the image, make and use a secret like this:
+    docker run --rm -v rollcall-secret:/data rollcall:local secret new --out /data/cluster.secret
+    docker run -p 7700:7700 -v rollcall-secret:/secret:ro -e ROLLCALL_SECRET_FILE=/secret/cluster.secret rollcall:local
+Or publish its port only on loopback:
+    docker run -p 127.0.0.1:7700:7700 -e ROLLCALL_INSECURE=true rollcall:local`
 
 // checkExposure refuses a node that other machines could use without credentials, unless its operator has asked for that.
 func (c *Config) checkExposure() error {
