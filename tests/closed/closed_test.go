@@ -13,6 +13,8 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
+const everyPort = "--advertise n1 --http-addr :7700 --raft-addr :7701 --gossip-addr :7702 --consul-addr :8500"
+
 func TestEveryDocumentedWayIsClosed(t *testing.T) {
 	needLab(t)
 
@@ -28,11 +30,15 @@ func TestEveryDocumentedWayIsClosed(t *testing.T) {
 func checkClosed(t *testing.T, w way) {
 	m := newMachine(t)
 	if !m.start(w) {
-		checkRefusal(t, w, m.LogTail())
+		checkRefusal(t, w, m.readLog())
 		t.Log("refuses to start")
 		return
 	}
+	checkAttempts(t, m, w)
+}
 
+// checkAttempts checks that a running process admits the visitor only if its way says insecure.
+func checkAttempts(t *testing.T, m *machine, w way) {
 	attempts := m.tryEveryPort()
 	admitted := slices.DeleteFunc(slices.Clone(attempts), attempt.isRefused)
 	switch {
@@ -64,12 +70,49 @@ func checkRefusal(t *testing.T, w way, output string) {
 	}
 }
 
+// The refusal's commands are read like a page's, so each must start a node, secured or saying insecure.
+func TestTheWaysOutOfARefusalWork(t *testing.T) {
+	needLab(t)
+	t.Parallel()
+
+	const command = "server --advertise n1 --http-addr :7700"
+	var refusal string
+	t.Run("refusal", func(t *testing.T) {
+		m := newMachine(t)
+		if m.start(way{args: strings.Fields(command)}) {
+			t.Fatal("got a start, want a refusal")
+		}
+		refusal = m.readLog()
+	})
+
+	var ways []way
+	for line := range strings.Lines(refusal) {
+		if strings.Contains(line, "export ") {
+			line += "rollcall " + command
+		}
+		if strings.HasPrefix(line, " ") {
+			ways = append(ways, script{file: "refusal", text: line}.ways(t)...)
+		}
+	}
+	if len(ways) != 4 {
+		t.Fatalf("got the ways %v, want two for a shell and two for the image", ways)
+	}
+
+	for _, w := range ways {
+		t.Run(w.text, func(t *testing.T) {
+			m := newMachine(t)
+			m.mustStart(w)
+			checkAttempts(t, m, w)
+		})
+	}
+}
+
 // Without this control, a broken probe would pass for a refusal.
 func TestEveryProbeGetsIntoAnInsecureProcess(t *testing.T) {
 	needLab(t)
 
 	for command, want := range map[string]int{
-		"server --insecure --advertise n1 --http-addr :7700 --raft-addr :7701 --gossip-addr :7702 --consul-addr :8500": len(nodeRequests) + len(consulRequests) + 2,
+		"server --insecure " + everyPort:       len(nodeRequests) + len(consulRequests) + 2, // and gossip and Raft
 		"agent --insecure --consul-addr :8500": len(agentRequests),
 	} {
 		args := strings.Fields(command)
@@ -83,15 +126,24 @@ func TestEveryProbeGetsIntoAnInsecureProcess(t *testing.T) {
 	}
 }
 
-// A secured node with every port, so that each probe also meets a refusal.
-func TestEveryProbeIsRefusedByASecuredNode(t *testing.T) {
+// These processes open every port, so that each probe also meets a refusal.
+func TestEveryProbeIsRefusedByASecuredProcess(t *testing.T) {
 	needLab(t)
-	t.Parallel()
 
-	const command = "server --secret-file cluster.secret --advertise n1 --http-addr :7700 --raft-addr :7701 --gossip-addr :7702 --consul-addr :8500"
-	m := newMachine(t)
-	m.mustStart(way{args: strings.Fields(command)})
-	m.awaitLog("msg=ready")
+	for _, command := range []string{
+		"server --secret-file cluster.secret " + everyPort,
+		"agent --consul-token-file consul.token --consul-addr :8500",
+	} {
+		args := strings.Fields(command)
+		t.Run(args[0], func(t *testing.T) {
+			t.Parallel()
+			m := newMachine(t)
+			m.mustStart(way{args: args})
+			if !m.isAgent {
+				m.awaitLog("msg=ready")
+			}
 
-	wantRefusals(t, m.tryEveryPort())
+			wantRefusals(t, m.tryEveryPort())
+		})
+	}
 }

@@ -178,7 +178,9 @@ func waysOfCompose(t *testing.T, source string, files ...string) (ways []way) {
 	cmd := localcluster.Command("docker-compose", append(args, "config", "--format", "json")...)
 	cmd.Env = append(cmd.Env, composeVariables...)
 	var project struct{ Services map[string]composeService }
-	check(t, json.Unmarshal([]byte(output(t, cmd)), &project))
+	if err := json.Unmarshal([]byte(output(t, cmd)), &project); err != nil {
+		t.Fatalf("%s: got %v, want the JSON of Compose v2, which .ci/run install provides", cmd, err)
+	}
 
 	for _, name := range slices.Sorted(maps.Keys(project.Services)) {
 		s := project.Services[name]

@@ -132,11 +132,14 @@ func (m *machine) mustStart(w way) {
 	}
 }
 
+func (m *machine) readLog() string {
+	log, err := os.ReadFile(m.LogFile)
+	check(m.t, err)
+	return string(log)
+}
+
 func (m *machine) awaitLog(text string) {
-	testenv.Eventually(m.t, startTimeout, "the log has "+text, func() bool {
-		log, _ := os.ReadFile(m.LogFile)
-		return strings.Contains(string(log), text)
-	})
+	testenv.Eventually(m.t, startTimeout, "the log has "+text, func() bool { return strings.Contains(m.readLog(), text) })
 }
 
 // isServing reports whether the process responds to its own machine. It has opened all its ports by then.
