@@ -35,7 +35,7 @@ data-dir: /var/lib/rollcall
 # An edge serves clients, but never votes. Give it `join`, and no `bootstrap-expect`.
 #edge: false
 
-# Other names under which clients reach the node, such as that of a load balancer.
+# Other names under which clients reach the node, such as that of a load balancer. They need `secret-file`.
 #allowed-hosts: [rollcall.example]
 
 ## Backups
