@@ -22,7 +22,7 @@ func newRenewCmd(use string) *cobra.Command {
 			"sends its next request after the response to the last one. With --rate, requests follow a fixed schedule instead, and\n" +
 			"latency counts from the time when a request was due. Progress goes to standard error, the result to standard output.\n" +
 			"Ctrl-C ends the run early and prints the result so far. The leases are released afterwards.\n" +
-			"A secured cluster needs a token: rollcall token create --role service --id 'bench*'.",
+			"A secured cluster needs a token: rollcall token create --role service --id 'bench*' --service 'bench*'.",
 		Example: "  rollcall bench --leases 100000 --workers 512 --duration 30s \\\n" +
 			"    --endpoints http://127.0.0.1:7700,http://127.0.0.1:7710,http://127.0.0.1:7720\n" +
 			"  rollcall bench renew --mode batch --batch 1000 --codec binary --runs 5 -o json\n" +
