@@ -79,8 +79,12 @@ func TestATicketWatchesNoInstance(t *testing.T) {
 		first := stream.snapshot()
 		wantNoInstance(t, "snapshot", first)
 		for _, filter := range []object{
-			{"service": "web"}, {"service": "web", "view": "people"}, {"owner": "ann"}, {"prefix": ann.prefix},
-			{"service": "web", "id": "hidden-plain"}, {"service": "web", "id": []string{"hidden-plain", "hidden-owned"}},
+			{"service": "web"},
+			{"service": "web", "view": "people"},
+			{"owner": "ann"},
+			{"prefix": ann.prefix},
+			{"service": "web", "id": "hidden-plain"},
+			{"service": "web", "id": []string{"hidden-plain", "hidden-owned"}},
 		} {
 			ann.request("watch", filter).ok(t)
 		}
