@@ -225,7 +225,7 @@ describe('a backend', { concurrency: 4 }, () => {
       const claims = { ns, owner: 'josé', ttl: 3_600_000, join: ['web'], profile: { name: 'José' } };
       const me = await client(t, dev.url, { getTicket: () => signTicket(privateKey.export({ type: 'pkcs8', format: 'pem' }), claims) });
       assert.deepEqual((await me.join('web')).people[0].profile, claims.profile);
-      await me.register(web);
+      await assert.rejects(me.register(web), { code: 'forbidden' });
       assert.deepEqual((await me.view('web').ready()).addresses, []);
       await assert.rejects(me.view('other').ready(), { code: 'forbidden' });
       assert.throws(() => signTicket(publicKey, claims), /private/);

@@ -97,7 +97,8 @@ def test_bad_settings_are_refused_without_quoting_the_token(secured):
 
 
 def jwt(claims: object) -> str:
-    return "eyJhbGciOiJFZERTQSJ9." + base64.urlsafe_b64encode(json.dumps(claims).encode()).decode().rstrip("=") + ".c2ln"
+    payload = base64.urlsafe_b64encode(json.dumps(claims).encode()).decode().rstrip("=")
+    return f"eyJhbGciOiJFZERTQSJ9.{payload}.c2ln"
 
 
 @pytest.mark.parametrize("audience", ["rollcall:default", ["app", "rollcall:chat"]])
