@@ -294,7 +294,7 @@ func (c *Client) ReleaseFailed(ctx context.Context, id string, epoch uint64, rea
 // release sends a releaseCall, with the reason of a failure unless that is nil.
 func (c *Client) release(ctx context.Context, k transport.Call, epoch uint64, failure *string) (*wire.Certificate, error) {
 	if failure != nil {
-		reason := wire.FitReason(*failure)
+		reason := publicReason(*failure)
 		quoted, _ := json.Marshal(reason) // every string can be encoded
 		k.Query = url.Values{"epoch": k.Query["epoch"], "failed": {"true"}, "reason": {reason}}
 		k.Fields = fmt.Appendf(nil, `{"epoch":%d,"failed":true,"reason":%s}`, epoch, quoted)
@@ -449,7 +449,7 @@ func (o *PingOptions) values() url.Values {
 	setParam(v, "port", o.Port)
 	setParam(v, "failed", o.Failed)
 	if o.Reason != "" {
-		v.Set("reason", wire.FitReason(o.Reason))
+		v.Set("reason", publicReason(o.Reason))
 	}
 	if o.Tags != nil && len(o.Tags) == 0 {
 		v.Set("tag", "")

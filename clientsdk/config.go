@@ -149,7 +149,8 @@ type Config struct {
 
 	// Logger gets a line for each event that no caller is told about: a registration or a
 	// watch that has to wait, a refused token, a panic in a callback, and a callback that is
-	// too slow. With nil, only conflicts with ROLLCALL_NS and ROLLCALL_LOCK are logged, to slog.Default.
+	// too slow. With nil, only conflicts with ROLLCALL_NS and ROLLCALL_LOCK, and panics of an inbox's
+	// handler, are logged, to slog.Default.
 	Logger *slog.Logger
 
 	ignoredNamespace string       // ROLLCALL_NS as ConfigFromEnv found it, unless Namespace is set
@@ -232,6 +233,12 @@ func (c Config) endpoints(pinned bool) ([]*url.URL, error) {
 	if len(c.Endpoints) == 0 {
 		c.Endpoints = []string{local}
 	}
+
+	// This comes first, because the other errors quote the endpoint, and a comma may have split a password.
+	if strings.ContainsAny(strings.Join(c.Endpoints, ""), "@?") {
+		return nil, errors.New("an endpoint has only a scheme, a host, a port and a path: remove its user, password or query")
+	}
+
 	list := make([]*url.URL, 0, len(c.Endpoints))
 	for _, entry := range c.Endpoints {
 		texts := splitList(entry)
@@ -283,7 +290,7 @@ func parseEndpoint(text, scheme, port string) (*url.URL, error) {
 		return nil, fmt.Errorf("scheme %q is neither http nor https", u.Scheme)
 	case u.Hostname() == "":
 		return nil, errors.New("the host is missing, write http://host:7700")
-	case u.RawQuery != "" || u.Fragment != "" || u.User != nil:
+	case u.Fragment != "":
 		return nil, errors.New("an endpoint has only a scheme, a host, a port and a path")
 	}
 	if u.Port() != "" {

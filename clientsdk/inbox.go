@@ -47,7 +47,8 @@ func (c InboxConfig) withDefaults() (InboxConfig, error) {
 // Handling begins in the order of the offsets. If handler returns nil, the message is
 // acknowledged. It can come again only if the acknowledgement does not arrive, so each
 // message is handled at least once. If handler returns an error, panics or calls
-// runtime.Goexit, the message is given back with the reason and comes again later. After
+// runtime.Goexit, the message is nacked and comes again later. The reason is the text
+// of the error, as for [Lease.LeaveFailed], or the place of the panic. After
 // too many failures it becomes a dead letter. An inbox never handles a message in two
 // workers at the same time. A mailbox should have only one inbox. A message whose TTL
 // runs out before its turn is neither handled nor acknowledged.
@@ -452,7 +453,8 @@ func (b *inbox) handleMessages(ctx context.Context) {
 			b.putBack(&m)
 			continue
 		}
-		err := callback.Run(b.client.log, "the inbox's handler", func() error {
+		// No caller gets the value of a panic, and the nack leaves it out, so it is always logged.
+		err := callback.Run(b.client.config.mistakes, "the inbox's handler", func() error {
 			r, err := newReceived(b.id, &m)
 			if err != nil {
 				return err
@@ -678,7 +680,7 @@ func (b *inbox) ackMessages(ctx context.Context, epoch uint64, some []handledMes
 func (b *inbox) nackMessage(ctx context.Context, epoch uint64, some []handledMessage) (uint64, error) {
 	v := some[0]
 	nacked, err := b.client.Nack(ctx, b.id, wire.Nack{
-		Epoch: epoch, IDs: []string{v.message.ID}, Attempt: v.message.Attempts + 1, Reason: wire.FitReason(v.err.Error()),
+		Epoch: epoch, IDs: []string{v.message.ID}, Attempt: v.message.Attempts + 1, Reason: v.err.Error(),
 	})
 	if err != nil {
 		return 0, err

@@ -159,7 +159,7 @@ func TestInboxGivesBackWhatFailed(t *testing.T) {
 			if nack.Epoch != l.Epoch() || nack.Attempt == 0 || len(nack.IDs) != 1 {
 				t.Errorf("given back with %+v", nack)
 			}
-			if strings.Contains(nack.Reason, "at once") {
+			if strings.Contains(nack.Reason, "panic in clientsdk.TestInboxGivesBackWhatFailed") {
 				panics++
 			}
 		}

@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path"
-	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
@@ -56,7 +54,8 @@ func (l *Lease) Leave(ctx context.Context) (*wire.Certificate, error) {
 }
 
 // LeaveFailed is [Lease.Leave] for a holder that has failed. The end record then counts as a
-// death, and has the reason. Any text is accepted: see [wire.FitReason].
+// death, and has the reason. Any text is accepted: see [wire.FitReason]. Every reader of the namespace
+// sees it, so the client cuts the URL in the text of a *url.Error down to its scheme and host.
 func (l *Lease) LeaveFailed(ctx context.Context, reason string) (*wire.Certificate, error) {
 	l.failure.Store(&reason)
 	return l.Leave(ctx)
@@ -170,36 +169,9 @@ func (l *Lease) giveBackLater() {
 	})
 }
 
-// maxPanicFrames is how much of a goroutine's stack currentPanic reads.
-const maxPanicFrames = 256
-
-// currentPanic describes the panic whose deferred calls this goroutine is running, as in "panic in
-// main.load (main.go:42)". It reads the stack, because recover would change the crash and its trace.
-//
-// It returns "" if there is no panic, or if the panic will most likely not end the program.
-func currentPanic() string {
-	var (
-		stack     [maxPanicFrames]uintptr
-		frames    = runtime.CallersFrames(slices.Clone(stack[:runtime.Callers(2, stack[:])])) // keeps the array off the heap
-		panicking bool
-		site      string
-	)
-	for more := true; more; {
-		var f runtime.Frame
-		f, more = frames.Next()
-
-		switch {
-		case f.Function == "runtime.gopanic":
-			panicking, site = true, "" // of nested panics, the outermost came first
-		case !panicking, strings.HasPrefix(f.Function, "runtime."), strings.HasPrefix(f.Function, "internal/runtime/"):
-		case callsHandlers(f.Function):
-			return ""
-		case site == "":
-			site = fmt.Sprintf("panic in %s (%s:%d)", path.Base(f.Function), path.Base(f.File), f.Line)
-		}
-	}
-	return site
-}
+// currentPanic describes the panic whose deferred calls this goroutine is running. It returns "" if
+// there is no panic, or if the panic will most likely not end the program.
+func currentPanic() string { return callback.CurrentPanic(callsHandlers) }
 
 // callsHandlers reports whether a function belongs to a server that survives the panics of its
 // handlers: HTTP servers and the SDK recover them, and gRPC servers do so with an interceptor.

@@ -216,6 +216,7 @@ func (c *Client) ack(ctx context.Context, id string, ack wire.Ack, overHTTP bool
 // letter. If Attempt is set, repeating the nack has no effect, so Nack can try again after
 // a failure.
 func (c *Client) Nack(ctx context.Context, id string, nack wire.Nack) (*wire.Nacked, error) {
+	nack.Reason = publicReason(nack.Reason)
 	k := transport.Call{Method: http.MethodPost, Path: mailboxPath(id) + "/nack", Repeat: nack.Attempt > 0, Op: wire.OpNack, About: id}
 	return callJSON[wire.Nacked](ctx, c, k, nack)
 }

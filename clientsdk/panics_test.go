@@ -1,8 +1,11 @@
 package clientsdk
 
 import (
+	"context"
 	"log/slog"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 )
@@ -20,4 +23,22 @@ func TestPanicsOfHandlersDoNotCount(t *testing.T) {
 	if !callsHandlers("google.golang.org/grpc.(*Server).handleStream") || callsHandlers("google.golang.org/grpc.(*ClientConn).Invoke") {
 		t.Error("of gRPC, only the server has handlers")
 	}
+}
+
+func TestAPanicOfAnInboxHandlerIsLoggedWithoutALogger(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		var logged strings.Builder
+		b.client.config.mistakes = slog.New(slog.NewTextHandler(&logged, nil)) // in place of slog.Default
+
+		lease := b.register(t, nil)
+		b.post(t, 1)
+		stop, ended := b.open(t, lease, InboxConfig{}, func(context.Context, Received) error { panic("a bug") })
+		pass(time.Minute)
+		stop()
+		<-ended
+
+		if got := logged.String(); !strings.Contains(got, "a bug") {
+			t.Errorf("got the log %q, want the value of the panic", got)
+		}
+	})
 }

@@ -271,7 +271,7 @@ func (s *serving) leave(ctx context.Context, failure error) {
 func (s *serving) recordFailedStart(ctx context.Context, reason string) error {
 	body := s.reg.toWire()
 	body.Address, body.Port, body.LeaveOnCloseMS = "", 0, nil
-	body.Check = &wire.Check{Status: wire.CheckCritical, Output: wire.FitReason(reason)}
+	body.Check = &wire.Check{Status: wire.CheckCritical, Output: publicReason(reason)}
 
 	grant, err := s.client.Grant(ctx, s.reg.ID, body, GrantOptions{Key: rand.Text(), Exclusive: true})
 	if err != nil {

@@ -12,20 +12,12 @@ import (
 // ErrGoexit is the error of a function that called runtime.Goexit.
 var ErrGoexit = errors.New("it ended its goroutine with runtime.Goexit, as t.Fatal does")
 
-// PanicError is the error of a function that panicked.
-type PanicError struct {
-	value any
-	stack []byte
-}
-
-func (e *PanicError) Error() string { return fmt.Sprintf("it panicked: %v", e.value) }
-
 // Run is Isolate for a callback with a name. It logs a panic or a Goexit.
 func Run(log *slog.Logger, name string, f func() error) error {
 	err := Isolate(f)
 	if p, ok := err.(*PanicError); ok {
 		log.Error("a callback panicked", "callback", name, "panic", p.value, "stack", string(p.stack))
-		return fmt.Errorf("panic in %s: %v", name, p.value)
+		return fmt.Errorf("%s: %s", name, p.Error())
 	}
 	if err == ErrGoexit {
 		log.Error("a callback ended its goroutine with runtime.Goexit, as t.Fatal does", "callback", name)
@@ -49,7 +41,8 @@ func Isolate(f func() error) (err error) {
 		defer close(ended)
 		defer func() {
 			if v := recover(); v != nil {
-				err = &PanicError{v, debug.Stack()}
+				site := CurrentPanic(func(string) bool { return false })
+				err = &PanicError{site: site, value: v, stack: debug.Stack()}
 			}
 		}()
 		err = ErrGoexit // stays if f does not return
