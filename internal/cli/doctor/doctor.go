@@ -116,6 +116,13 @@ func (c *doctorCommand) askEndpoint(ctx context.Context, addr string) (*endpoint
 // queryNodes asks every endpoint that the user named, and then all other nodes that
 // these know.
 func (c *doctorCommand) queryNodes(ctx context.Context) (*examination, error) {
+	// The error about a single endpoint quotes it, and a comma may have split a password.
+	all, err := c.OpenClient()
+	if err != nil {
+		return nil, err
+	}
+	all.Close()
+
 	e := newExamination()
 	for _, addr := range c.Addr {
 		v, err := c.askEndpoint(ctx, addr)

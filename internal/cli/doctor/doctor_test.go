@@ -258,3 +258,13 @@ func TestDoctorCountsNoWaitingNodeAsAMember(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestDoctorDoesNotQuoteAPasswordInAnAddress(t *testing.T) {
+	const password = "swordfish"
+	t.Setenv("ROLLCALL_ADDR", "http://ann:"+password+",x@127.0.0.1:1")
+
+	out, errOut := rollcall.Run(t, exit.Usage, "doctor")
+	if got := out + errOut; strings.Contains(got, password) {
+		t.Errorf("got %q, want an error without the password", got)
+	}
+}
