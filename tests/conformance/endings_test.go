@@ -49,8 +49,8 @@ var inAndOutOfABlock = []ending{
 	{name: "return", source: "pass", want: clean},
 	{name: "exception", source: "1 / 0", want: "ZeroDivisionError"},
 	{name: "exit 0", source: "sys.exit(0)", want: clean},
-	{name: "exit 3", source: "sys.exit(3)", want: "(exit code|SystemExit:) 3"},
-	{name: "exit after an error", source: "try: 1 / 0\nexcept Exception: sys.exit('no database')", want: "no database"},
+	{name: "exit 3", source: "sys.exit(3)", want: "exit code 3"},
+	{name: "exit after an error", source: "try: 1 / 0\nexcept Exception: sys.exit('no database')", want: `^exit code 1 at main\.py:\d+$`},
 	{name: "timeout", source: "asyncio.run(asyncio.wait_for(asyncio.sleep(60), 0.01))", want: "TimeoutError"},
 	{name: "Ctrl-C", source: "wait()", act: ctrlC, want: clean},
 	{name: "Ctrl-C and exit 1", source: "try: wait()\nexcept KeyboardInterrupt: sys.exit(1)", act: ctrlC, want: clean},
@@ -115,7 +115,7 @@ register()
 django.core.management.execute_from_command_line(["main.py", "runserver", "127.0.0.1:0"])`},
 	{name: "gunicorn at SIGTERM", args: gunicorn, source: webApp, act: terminate, want: clean},
 	{name: "gunicorn at Ctrl-C", args: gunicorn, source: webApp, act: ctrlC, want: clean},
-	{name: "gunicorn cannot boot", args: gunicorn, source: webApp + "post_fork = lambda server, worker: 1 / 0", want: "exit code 3|failed to boot"},
+	{name: "gunicorn cannot boot", args: gunicorn, source: webApp + "post_fork = lambda server, worker: 1 / 0", want: "exit code 3|HaltServer"},
 	{name: "Celery at SIGTERM", anyPython: true, args: celery, source: celeryApp, act: terminate, want: clean},
 	{name: "Celery at Ctrl-C", anyPython: true, args: celery, source: celeryApp, act: ctrlC, want: clean},
 	{name: "Celery fails", anyPython: true, args: celery, source: celeryApp + "celery.signals.worker_ready.connect(lambda **_: sys.exit(1), weak=False)", want: "Celery"},
@@ -137,7 +137,7 @@ except KeyboardInterrupt as error: errors = [error]
 raise BaseExceptionGroup("tasks", errors)`},
 	{name: "Ctrl-C under click with a lock", source: "import click\nwith client.lock('a', min_hold=500): click.command('work')(wait)()", act: ctrlC, want: clean},
 	{name: "click exits with 0", anyPython: true, want: clean, source: clickExit + "work(['0'])"},
-	{name: "click exits with 2", anyPython: true, want: "Exit: 2", source: clickExit + "work(['2'])"},
+	{name: "click exits with 2", anyPython: true, want: `^Exit at main\.py:\d+ \(exit code 2\)$`, source: clickExit + "work(['2'])"},
 	{name: "an error with its own attributes", want: "Odd", source: `
 class Odd(Exception):
     def __getattr__(self, name): return {"__notes__": []}[name]

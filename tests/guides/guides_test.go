@@ -89,10 +89,11 @@ func runBots(s *site) {
 
 func reportRuns(s *site) {
 	s.token = s.createToken(s.code("cron", "sh", "token create"))
+	reasons := map[string]string{"go": "disk full", "python": "OSError at main.py:"}
 	for _, language := range []string{"go", "python"} {
 		program := s.program("cron", language, "backup")
 		s.run("touch full; " + program + " || true")
-		s.await(s.curl("/v1/jobs/backup") + ` | jq -e '.state == "failed" and (.last_run.reason | contains("disk full"))'`)
+		s.await(s.curl("/v1/jobs/backup") + ` | jq -e '.state == "failed" and (.last_run.reason | contains("` + reasons[language] + `"))'`)
 		s.run("rm full; " + program)
 		s.await(s.curl("/v1/jobs/backup") + ` | jq -e '.state == "ok" and .schedule == "30 2 * * 1-5"'`)
 		s.await(s.curl("/v1/leases/backup") + ` | jq -e '.meta.rollcall_host'`)

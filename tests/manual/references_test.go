@@ -14,7 +14,7 @@ var foreignNames = []string{
 	"connectFromEnv", "drainDelay", "getTicket", "Infinity", "RangeError", "RollcallError", "shallowRef", // JavaScript
 	"AsyncLocalStorage", "uncaughtExceptionMonitor", "reportErrors",
 	"AbortSignal", "signal.throwIfAborted", "onRetry", "onError", "onMessage", "onMissed", "idleAfter", "watchStatus", "setIdle", "useRoom", "useFriends", "useStatus", "useConnection",
-	"Exception", "KeyboardInterrupt", "RuntimeError", "LeaseLostError", "LockLostError", "LockedError", "UnavailableError", "rollcall.aio.Client", // Python
+	"Exception", "KeyboardInterrupt", "RuntimeError", "LeaseLostError", "LockLostError", "LockedError", "UnavailableError", "rollcall.aio.Client", "rollcall.Failure", // Python
 	"grpc.WithAuthority", "grpc.WithIdleTimeout", // grpc-go
 	"OnCalendar", "RandomizedDelaySec", "AccuracySec", "friL", // systemd, cron
 	"concurrency.Mutex", // etcd

@@ -21,7 +21,7 @@ var gunicornHookRow = row{
 		preparePython(t, dir, "gunicorn", "\ngunicorn", readApp(t, "wsgi.py"))
 		writeFile(t, dir, "gunicorn.conf.py", readBlock(t, pythonManual, "python", "# gunicorn.conf.py"))
 	},
-	cells: server{port: 8000, killed: "heartbeat", broken: "exit code 3|failed to boot"}.cells([]string{"broken_release"}),
+	cells: server{port: 8000, killed: "heartbeat", broken: "exit code 3|HaltServer"}.cells([]string{"broken_release"}),
 }
 
 var uvicornRow = row{

@@ -39,11 +39,11 @@ def end_of(api, id):
     ("ending", "status", "reason"),
     [
         ("sys.exit(3)", 3, "exit code 3"),
-        ("sys.exit('no database')", 1, "exit code 1: no database"),
+        ("sys.exit('no database')", 1, "exit code 1"),
         ("async def main(): sys.exit(3)\nimport asyncio; asyncio.run(main())", 3, "exit code 3"),
         (f"{CAUGHT}: raise", 3, "exit code 3"),
         pytest.param("raise SystemExit(3)", 3, "exit code 3", marks=SINCE_3_12),
-        ("class Halt(BaseException): pass\nraise Halt('no worker')", 1, "Halt: no worker"),
+        ("class Halt(BaseException): pass\nraise Halt('no worker')", 1, "Halt at <string>:5"),
         ("import asyncio; raise asyncio.CancelledError", 1, None),
         ("sys.exit(0)", 0, None),
         ("sys.exit(128 + signal.SIGTERM)", 143, None),

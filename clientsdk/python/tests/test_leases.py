@@ -23,7 +23,12 @@ def test_invalid_ids_are_refused(client, id):
 
 @pytest.mark.parametrize(
     ("raised", "failed"),
-    [(OSError("\n\udc80" + "é" * 300), True), (SystemExit(3), True), (SystemExit(), None), (KeyboardInterrupt(), None)],
+    [
+        (rollcall.Failure("\n\udc80" + "é" * 300), True),
+        (SystemExit(3), True),
+        (SystemExit(), None),
+        (KeyboardInterrupt(), None),
+    ],
 )
 def test_exception_ends_the_lease(client, api, raised, failed):
     with pytest.raises(type(raised)), client.register("a"):

@@ -15,10 +15,12 @@ from ._caller import Caller
 from ._calls import listed
 from ._cluster import Cluster
 from ._contender import Contender
+from ._endpoint import refuse_secrets
 from ._engine import Owners, T
 from ._errors import RollcallError
 from ._feeds import Feed, Inbox
 from ._keeper import Keeper
+from ._reasons import note_program
 from ._records import Instance, ready_address
 from ._trust import Credentials, Path
 from ._view import Follower
@@ -91,9 +93,11 @@ class BaseClient(_Named):
         nodes = [part.strip() for entry in listed(addresses) for part in entry.split(",") if part.strip()]
         if not nodes or not timeout > 0:
             raise ValueError("a client needs an address and a positive timeout")
+        refuse_secrets(",".join(nodes))  # all at once, because a comma may have split a password
 
         namespace = namespace or os.getenv("ROLLCALL_NS") or "default"
         self._core = Cluster(nodes, credentials, namespace, timeout, low_traffic=low_traffic)
+        note_program(sys._getframe(1))
 
 
 class BaseLease(_Named):

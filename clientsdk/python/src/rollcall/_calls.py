@@ -10,9 +10,10 @@ from typing import Any, Literal, NamedTuple
 
 from ._cluster import Cluster, Request, escape, given, millis
 from ._engine import now
-from ._errors import LockedError, RollcallError, describe, failure_query, log
+from ._errors import LockedError, RollcallError, log
 from ._lanes import Kind
 from ._lockname import lock_key
+from ._reasons import Reason, describe, failure_query
 from ._records import Instance, instance_of
 from ._stops import is_error
 
@@ -99,7 +100,7 @@ async def ping(
     tz: str | None = None,
     grace: float | None = None,
     service: str | None = None,
-    failed: str | None = None,
+    failed: Reason | None = None,
     await_retry: bool = False,
 ) -> None:
     """Report that a job has run, or why it has `failed`. Options that are left out keep their values."""

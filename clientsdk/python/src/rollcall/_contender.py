@@ -12,9 +12,10 @@ from typing import Any
 
 from ._cluster import Cluster, Request, check_seconds
 from ._engine import first, jitter, now
-from ._errors import LeaseLostError, LockedError, LockLostError, RollcallError, log
+from ._errors import LeaseLostError, LockedError, LockLostError, RollcallError, UnhealthyError, log
 from ._keeper import LEAVE_WAIT, Health, Keeper, keepers
 from ._lockname import lock_key
+from ._reasons import Reason
 from ._stops import failure_of, is_interruption
 from ._waiters import waiters_of
 
@@ -76,6 +77,7 @@ class Contender(Keeper):
         self._lock = (self._lock_key, cluster.namespace, {endpoint.name for endpoint in cluster.endpoints})
         self._has_turn = False
         self._acquired = math.inf
+        self._failure: str | None = None  # the reason for the cluster, if the holder has caused the loss
         if ttl:
             self._check_margin()
 
@@ -112,11 +114,18 @@ class Contender(Keeper):
         # Whichever thread first sees that the time is up records the loss, which makes it final.
         if self.admitted and not super().over():
             if now() >= self._acquired + self._max_hold:
-                self.error = self.loss("max_hold", f"it was held for {self._max_hold:g} s, its max_hold")
+                self._lose_as_failed("max_hold", f"it was held for {self._max_hold:g} s, its max_hold")
             elif now() >= self.expires - self.margin:
-                why = "the health check hangs" if self.unwell else "no renewal was acknowledged in time"
-                self.error = self.loss("unhealthy" if self.unwell else "not_renewed", str(self.trouble or why))
+                if self.unwell:
+                    self._lose_as_failed("unhealthy", self.trouble or "the health check hangs")
+                else:
+                    self.error = self.loss("not_renewed", str(self.trouble or "no renewal was acknowledged in time"))
         return super().over()
+
+    def _lose_as_failed(self, code: str, why: RollcallError | str) -> None:
+        """Record a loss that is the holder's fault."""
+        self._failure = str(self.loss(code, why.reason if isinstance(why, UnhealthyError) else str(why)))
+        self.error = self.loss(code, str(why))
 
     def held(self) -> bool:
         return not self.over()
@@ -218,16 +227,16 @@ class Contender(Keeper):
         if self.task and not self.leaving:
             self.task.cancel()
 
-    async def leave(self, failed: str | None = None) -> None:
+    async def leave(self, failed: Reason | None = None) -> None:
         await self._hand_on(failed, interrupted=False)
 
     def rest_of_hold(self) -> float:
         return 0 if self.over() else max(self._acquired + self._min_hold - now(), 0)
 
-    async def _hand_on(self, failure: str | None, interrupted: bool) -> None:
+    async def _hand_on(self, failure: Reason | None, interrupted: bool) -> None:
         rest = self.rest_of_hold()
-        if failure is None and getattr(self.error, "code", "") in ("unhealthy", "max_hold"):
-            failure = str(self.error)
+        if failure is None:
+            failure = self._failure
         await self.end(failure, 0 if interrupted and rest else rest + LEAVE_WAIT, rest)
 
     async def exit(self, raised: BaseException | None) -> None:
@@ -237,7 +246,7 @@ class Contender(Keeper):
         if lost and raised is None:
             raise lost
 
-    async def close(self, failure: str | None) -> None:
+    async def close(self, failure: Reason | None) -> None:
         if self.leaving and self.task:
             self.task.cancel()  # ends a minimum hold
 

@@ -36,10 +36,15 @@ def parse_ip(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
         return None
 
 
+def refuse_secrets(addresses: str) -> None:
+    """Raise an error that does not quote the addresses, if they may hold a secret."""
+    if TOKEN_LIKE.search(addresses) or "@" in addresses or "?" in addresses:
+        raise ValueError("an address must not contain a token, a password or a query")
+
+
 class Endpoint:
     def __init__(self, text: str, credentials: Credentials, *, keep_alive: bool = False) -> None:
-        if TOKEN_LIKE.search(text) or "@" in text:
-            raise ValueError("an address must not contain a token or a password")
+        refuse_secrets(text)
         default_port = None
         if "://" not in text:
             pin, authorities = credentials.token.pin, credentials.authorities or credentials.context
@@ -47,7 +52,7 @@ class Endpoint:
             host = f"[{text}]" if ":" in text and parse_ip(text) else text
             text = ("https://" if pin or authorities else "http://") + host
         url = urlsplit(text)
-        if url.scheme not in ("http", "https") or not url.hostname or url.port == 0 or re.search("[^!-~]|[?#]", text):
+        if url.scheme not in ("http", "https") or not url.hostname or url.port == 0 or re.search("[^!-~]|#", text):
             raise ValueError(f"address {text!r}: want HOST, HOST:PORT or an http or https URL")
         self.tls, self.host, self.path = url.scheme == "https", url.hostname.replace("%25", "%"), url.path.rstrip("/")
         self.port = url.port or default_port or (443 if self.tls else 80)

@@ -1,11 +1,16 @@
-"""Exceptions, and how failures are described to the cluster."""
+"""Exceptions."""
 
 import logging
-import re
-import traceback
 from typing import Any
 
 log = logging.getLogger("rollcall")
+
+
+class Failure(Exception):
+    """Raise this to give the reason of a failure yourself. The cluster gets no text of any other exception.
+
+    Every reader of the namespace and every receiver of its alerts sees the text.
+    """
 
 
 class RollcallError(Exception):
@@ -35,21 +40,14 @@ class LockLostError(LeaseLostError):
     """The holder had to stop before it released the lock."""
 
 
+class UnhealthyError(RollcallError):
+    """A health check has failed. The text is for this process, and `reason` for the cluster."""
+
+    reason = ""
+
+
 def end_cause(error: RollcallError) -> str | None:
     """Return why the lease has ended, or None if the error does not say that it has."""
     if error.code == "lease_ended":
         return str((error.problem.get("certificate") or {}).get("cause", "expired"))
     return {"lease_not_found": "expired", "superseded": "replaced"}.get(error.code)
-
-
-def describe(error: BaseException) -> str:
-    return "".join(traceback.format_exception_only(error)).strip()
-
-
-def fit_reason(text: str) -> str:
-    """Return as much of the text as a node accepts as a reason."""
-    return re.sub(r"[\x00-\x1f\x7f-\x9f]", " ", text).encode(errors="ignore")[:256].decode(errors="ignore")
-
-
-def failure_query(reason: str | None) -> dict[str, str]:
-    return {} if reason is None else {"failed": "true", "reason": fit_reason(str(reason)) or "failed"}

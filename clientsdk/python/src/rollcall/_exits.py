@@ -13,12 +13,13 @@ import os
 import signal
 import sys
 import threading
+import traceback
 import weakref
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from types import FrameType
 from typing import NoReturn
 
-from ._errors import describe
+from ._reasons import Place, describe, describe_exit
 from ._stops import is_stop
 
 HOOKS = os.getenv("ROLLCALL_PYTHON_HOOKS") != "0"  # whether the client may install anything in the process
@@ -26,16 +27,16 @@ HOOKS = os.getenv("ROLLCALL_PYTHON_HOOKS") != "0"  # whether the client may inst
 _FREE_TOOLS = (4, 3)  # the ids of sys.monitoring that are not reserved
 _RUNS_CHILD = "BaseProcess._bootstrap"  # catches the exception that ends the work of a child of multiprocessing
 
-_status: object = None  # of the SystemExit that ends the program, unless that is a stop
+_exit_reason: str | None = None  # for the SystemExit that ends the program, if that is a failure
 _in_child = False  # of multiprocessing; in other processes, no exception pays for a look at the stack
 _stopped_child = 0  # the pid of this child, if a stop has ended its work
 _sys_exit = sys.exit
 
 
-def _failure_of_status(status: object) -> str | None:
+def _failure_of_status(status: object, places: Sequence[Place] = ()) -> str | None:
     if status is None or status == 0 or _stopped_child == os.getpid():
         return None
-    return f"exit code {int(status)}" if isinstance(status, int) else f"exit code 1: {status}"
+    return describe_exit(status, places)
 
 
 def exit_failure() -> str | None:
@@ -49,7 +50,7 @@ def exit_failure() -> str | None:
     # An exception outside Exception is an error too once it ends the program, as gunicorn's HaltServer does.
     uncaught = getattr(sys, "last_value", None)
     if uncaught is None or isinstance(uncaught, asyncio.CancelledError | SystemExit):
-        return _failure_of_status(_status)
+        return None if _stopped_child == os.getpid() else _exit_reason
     return None if is_stop(uncaught) else describe(uncaught)
 
 
@@ -85,9 +86,10 @@ def watch_system_exit() -> None:
     if sys.version_info >= (3, 12):
         # `kind` is bound here, because the callback still runs while the interpreter clears its modules.
         def unwinds(code: object, offset: int, error: BaseException, kind: type[SystemExit] = SystemExit) -> None:
-            global _status
+            global _exit_reason
             if isinstance(error, kind) and not sys._getframe(1).f_back and in_main_thread():
-                _status = None if is_stop(error) else error.code
+                places = list(traceback.walk_tb(error.__traceback__))
+                _exit_reason = None if is_stop(error) else _failure_of_status(error.code, places)
             elif _in_child and (caller := sys._getframe(1).f_back) and caller.f_code.co_qualname == _RUNS_CHILD:
                 _note_end_of_child(error)
 
@@ -109,7 +111,8 @@ class _ExitCall:
     alive: "weakref.WeakSet[_ExitCall]" = weakref.WeakSet()
 
     def __init__(self, status: object, callers: list[FrameType]) -> None:
-        self._status, self._callers = status, {frame: frame.f_lasti for frame in callers}
+        self._callers = {frame: frame.f_lasti for frame in callers}
+        self._reason = _failure_of_status(status, [(frame, frame.f_lineno) for frame in reversed(callers)])
         self.alive.add(self)
 
     def __del__(self) -> None:
@@ -117,10 +120,10 @@ class _ExitCall:
             self.note_if_uncaught()
 
     def note_if_uncaught(self) -> None:
-        global _status
+        global _exit_reason
         running = any(frame in self._callers for frame in main_stack())
         if not running and all(itertools.starmap(_passed_on, self._callers.items())):
-            _status = self._status
+            _exit_reason = self._reason
 
 
 def _passed_on(frame: FrameType, call: int) -> bool:

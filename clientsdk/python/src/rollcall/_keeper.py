@@ -19,7 +19,7 @@ from ._calls import listed
 from ._cluster import LAST_RESPONSE_WAIT, TRY_TIMEOUT, Cluster, Reply, Request, check_seconds, escape, given, millis
 from ._endpoint import parse_ip
 from ._engine import Notifier, Owners, engine, finish_forks, first, jitter, joined, now, run
-from ._errors import LeaseLostError, RollcallError, UnavailableError, end_cause, failure_query, log
+from ._errors import LeaseLostError, RollcallError, UnavailableError, UnhealthyError, end_cause, log
 from ._exits import (
     HOOKS,
     before_child_exit,
@@ -31,6 +31,7 @@ from ._exits import (
 )
 from ._intake import intake_of
 from ._lanes import MAX_ACTIVE, Kind
+from ._reasons import Reason, describe, failure_query, fit_reason
 from ._servers import at_celery_exit, celery_stopping, find_server, require_background, uwsgi_lacks
 from ._settler import Settler
 from ._stops import failure_of, is_stop
@@ -421,15 +422,17 @@ class Keeper:
         while self.health and not self.leaving and now() >= self._unchecked_until:
             self.unwell = True
             try:
-                await first(self._check_health(self.health), timeout=self.ttl)
-                self.over()  # a lock that ran out meanwhile was lost to this check
-                self.unwell = False
-                return
+                result = await first(self._check_health(self.health), timeout=self.ttl)
+                if not isinstance(result, BaseException) and (result is None or result):
+                    self.over()  # a lock that ran out meanwhile was lost to this check
+                    self.unwell = False
+                    return
             except Exception as error:
-                failure = RollcallError(f"the health check failed: {str(error) or repr(error)}", "unhealthy")
-                await self._pause_after("a lease waits for its health check", failure)
+                result = error
 
-    async def _check_health(self, health: Health) -> None:
+            await self._pause_after("a lease waits for its health check", _unhealthy(result))
+
+    async def _check_health(self, health: Health) -> object:
         async def resolve(result: Awaitable[object]) -> object:
             return await result
 
@@ -438,14 +441,13 @@ class Keeper:
         else:
             # Leases share a running call of one function, unless it may return a coroutine.
             key = self if self.caller_loop else health if inspect.ismethod(health) else id(health)
-            result = await joined(engine().in_thread(key, health))
+            result = await joined(engine().in_thread(key, lambda: _result_of(health)))
         if inspect.isawaitable(result):
             if not self.caller_loop:
                 raise TypeError("a coroutine needs rollcall.aio")
             check = asyncio.wrap_future(asyncio.run_coroutine_threadsafe(resolve(result), self.caller_loop))
             (result,) = await asyncio.gather(check, return_exceptions=True)  # even if the program cancels it
-        if isinstance(result, BaseException) or (result is not None and not result):
-            raise ValueError(f"its result is {result!r}")
+        return result
 
     async def drain(self) -> None:
         """Tell others to send no new work. The lease stays alive."""
@@ -499,7 +501,7 @@ class Keeper:
         except RollcallError as error:
             self.cluster.warn("the meta of a lease is not updated", f"{self.id}: {error}")
 
-    async def leave(self, failed: str | None = None) -> None:
+    async def leave(self, failed: Reason | None = None) -> None:
         """End the lease, as a failure if `failed` gives a reason. After 2 s that continues in the background."""
         await self.end(failed, LEAVE_WAIT)
 
@@ -507,7 +509,7 @@ class Keeper:
         """End the `with` block."""
         await self.leave(failure_of(raised))
 
-    async def close(self, failure: str | None) -> None:
+    async def close(self, failure: Reason | None) -> None:
         """React to the end of the client or the interpreter."""
         await self.end(failure, LEAVE_WAIT)
 
@@ -516,10 +518,11 @@ class Keeper:
         self.admitted, self.abandoned = False, True
         await self.end(None, ABANDON_WAIT)
 
-    async def end(self, failure: str | None, timeout: float, delay: float = 0) -> None:
+    async def end(self, failure: Reason | None, timeout: float, delay: float = 0) -> None:
         self.caller = Caller()  # frees the frame of the block
         if self.task and not self.inherited():
-            self.leaving = self.leaving or engine().spawn(self._release(self.task, failure, delay))
+            reason = None if failure is None else fit_reason(failure)  # the retries must not keep a traceback alive
+            self.leaving = self.leaving or engine().spawn(self._release(self.task, reason, delay))
             self.changed.notify()
             await asyncio.wait([self.leaving], timeout=timeout)
             if timeout and (unsettled := len(self.settler.queue)):
@@ -566,6 +569,28 @@ class Keeper:
             await self._delete(send, epoch, None)  # a proxy may have refused the text of the reason
 
 
+def _result_of(health: Health) -> object:
+    """Return what a health check returns or raises."""
+    try:
+        return health()
+    except BaseException as error:
+        return error
+
+
+def _unhealthy(result: object) -> UnhealthyError:
+    """Return the error for what a health check has raised or returned."""
+    if isinstance(result, BaseException):
+        text = f"{type(result).__name__}: {result}" if str(result) else repr(result)
+        reason = describe(result)
+    else:
+        text = f"its result is {result!r}"
+        reason = "its result is false"
+
+    error = UnhealthyError(f"the health check failed: {text}", "unhealthy")
+    error.reason = f"the health check failed: {reason}"
+    return error
+
+
 class BackgroundKeeper(Keeper):
     """Like `register`, but return at once, and register when the cluster responds and `health` passes.
 
@@ -581,12 +606,12 @@ class BackgroundKeeper(Keeper):
         super().prepare()
 
 
-async def close(cluster: Cluster, failed: str | None = None) -> None:
+async def close(cluster: Cluster, failed: Reason | None = None) -> None:
     """Leave all leases, and end all waits and streams. A held lock is lost, but only its holder releases it."""
     await joined(engine().spawn(_close(cluster, failed)))  # a cancelled caller must not stop the releases
 
 
-async def _close(cluster: Cluster, failed: str | None) -> None:
+async def _close(cluster: Cluster, failed: Reason | None) -> None:
     cluster.closed = True
     cluster.changed.notify()
     try:
@@ -595,7 +620,7 @@ async def _close(cluster: Cluster, failed: str | None) -> None:
         cluster.disconnect()
 
 
-async def _close_all(some: list[Keeper], failure: str | None) -> None:
+async def _close_all(some: list[Keeper], failure: Reason | None) -> None:
     await asyncio.gather(*(keeper.close(failure) for keeper in some if not keeper.inherited()))
 
 

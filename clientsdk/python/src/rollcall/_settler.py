@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ._cluster import Request, escape
 from ._engine import engine, now
-from ._errors import RollcallError, end_cause, fit_reason, log
+from ._errors import RollcallError, end_cause, log
 from ._lanes import Kind
+from ._reasons import Reason, fit_reason
 
 if TYPE_CHECKING:
     from ._keeper import Keeper
@@ -30,7 +31,7 @@ class Settlement(NamedTuple):
     nack: Nack | None
 
 
-def _settlement(message: dict[str, Any], nack_reason: str | None) -> Settlement:
+def _settlement(message: dict[str, Any], nack_reason: Reason | None) -> Settlement:
     nack = None if nack_reason is None else Nack(message["attempts"] + 1, fit_reason(nack_reason))
     return Settlement(message["id"], message["offset"], message["attempts"], nack)
 
@@ -47,7 +48,7 @@ class Settler:
         self._acked: dict[tuple[str, str], None] = {}  # in the background, the oldest first
         self._sending: asyncio.Future[None] | None = None
 
-    async def settle(self, message: dict[str, Any], nack_reason: str | None) -> None:
+    async def settle(self, message: dict[str, Any], nack_reason: Reason | None) -> None:
         """Return when the cluster has committed the ack or nack."""
         keeper, epoch, batch = self._keeper, self._keeper.epoch, [_settlement(message, nack_reason)]
         if keeper.inherited():
@@ -63,7 +64,7 @@ class Settler:
             # No other process holds the id, and the message has been handled.
             await keeper.cluster.call(self._request(batch, None))
 
-    async def settle_later(self, message: dict[str, Any], nack_reason: str | None) -> None:
+    async def settle_later(self, message: dict[str, Any], nack_reason: Reason | None) -> None:
         """Queue the ack or nack, unless the lease is over and so has no background work."""
         if self._keeper.over():
             await self.settle(message, nack_reason)

@@ -7,7 +7,7 @@ import traceback
 from collections.abc import Iterator, Sequence
 from types import FrameType
 
-from ._errors import describe
+from ._reasons import describe, is_named
 
 _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _STOP_STATUSES = [128 + number for number in _STOP_SIGNALS]  # by convention, the status after such a signal
@@ -33,7 +33,7 @@ def is_stop(error: BaseException | None, callers: Sequence[FrameType] = ()) -> b
 
 def is_error(error: BaseException | None) -> bool:
     """Report whether this is an error, or an exit with one. Other exceptions, such as a cancellation, steer work."""
-    if _is_named(error, "Exit") and getattr(error, "exit_code", None) == 0:  # click's and Typer's way to exit
+    if is_named(error, "Exit") and getattr(error, "exit_code", None) == 0:  # click's and Typer's way to exit
         return False
     return isinstance(error, Exception) or (isinstance(error, SystemExit) and bool(error.code))
 
@@ -59,13 +59,8 @@ def _causes(error: BaseException | None) -> Iterator[BaseException]:
             yield cause
 
             pending += [cause.__cause__, cause.__context__]
-            if _is_named(cause, "BaseExceptionGroup"):  # or its backport to 3.10
+            if is_named(cause, "BaseExceptionGroup"):  # or its backport to 3.10
                 pending += cause.exceptions  # type: ignore[attr-defined]
-
-
-def _is_named(error: BaseException | None, name: str) -> bool:
-    """Like `isinstance`, for a class that cannot be imported here."""
-    return any(kind.__name__ == name for kind in type(error).__mro__)
 
 
 def _frames(error: BaseException) -> list[FrameType]:

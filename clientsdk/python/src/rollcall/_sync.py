@@ -13,6 +13,7 @@ from ._engine import Coro, Submission, T, engine, run
 from ._feeds import Feed, Inbox, Watch
 from ._job import JobReport
 from ._keeper import BackgroundKeeper, Keeper, close
+from ._reasons import Reason
 from ._records import Event, event_of
 from ._stops import failure_of
 from ._view import Follower
@@ -61,8 +62,11 @@ class Message(BaseMessage):
         """Remove the message from the mailbox."""
         run(self._inbox.settle(self.raw, None), owners=self._owners)
 
-    def nack(self, reason: str = "") -> None:
-        """Have the message delivered again later. Too many nacks make it a dead letter."""
+    def nack(self, reason: Reason = "") -> None:
+        """Have the message delivered again later. Too many nacks make it a dead letter.
+
+        If the reason is an exception, the cluster gets only its type and place.
+        """
         run(self._inbox.settle(self.raw, reason), owners=self._owners)
 
 
@@ -117,7 +121,7 @@ class Lease(_Holder):
 class Lock(_Holder, BaseLock):
     """An acquired lock. The end of its `with` block releases it, and raises LockLostError after a loss."""
 
-    def release(self, failed: str | None = None) -> None:
+    def release(self, failed: Reason | None = None) -> None:
         """Hand the lock on, as a failure if `failed` gives a reason. Call this only when the work has stopped."""
         with self._ending():
             run(self._core.leave(failed), urgent=True, owners=self._core.owners)

@@ -16,6 +16,7 @@ from ._engine import Coro, T, run_async
 from ._feeds import Feed, Inbox, Watch
 from ._job import JobReport
 from ._keeper import BackgroundKeeper, Keeper, close
+from ._reasons import Reason
 from ._records import Event, event_of
 from ._stops import failure_of
 from ._view import Follower
@@ -74,8 +75,11 @@ class Message(BaseMessage):
         """Remove the message from the mailbox."""
         await run_async(self._inbox.settle(self.raw, None), owners=self._owners)
 
-    async def nack(self, reason: str = "") -> None:
-        """Have the message delivered again later. Too many nacks make it a dead letter."""
+    async def nack(self, reason: Reason = "") -> None:
+        """Have the message delivered again later. Too many nacks make it a dead letter.
+
+        If the reason is an exception, the cluster gets only its type and place.
+        """
         await run_async(self._inbox.settle(self.raw, reason), owners=self._owners)
 
 
@@ -189,7 +193,7 @@ class Lease(_Holder):
 class Lock(_Holder, BaseLock):
     """An acquired lock. The end of its `async with` block releases it, and raises LockLostError after a loss."""
 
-    async def release(self, failed: str | None = None) -> None:
+    async def release(self, failed: Reason | None = None) -> None:
         """Hand the lock on, as a failure if `failed` gives a reason. Call this only when the work has stopped."""
         with self._ending():
             await run_async(self._core.leave(failed), urgent=True, owners=self._core.owners)
