@@ -168,16 +168,17 @@ asyncio.run(main())`},
 
 const noHooks = "ROLLCALL_PYTHON_HOOKS=0"
 
-const nodePrelude = `import { connectFromEnv } from '@rollcall/client/node';
+const nodePrelude = `import { connectFromEnv, Failure } from '@rollcall/client/node';
 const client = await connectFromEnv();
 await client.register({ service: 'guest' });
 `
 
 var nodeEndings = []ending{
 	{name: "close", source: "await client.close()", want: clean},
-	{name: "exception", source: "setTimeout(() => { throw new Error('a bug') })", want: "uncaught exception: Error: a bug"},
-	{name: "rejection", source: "Promise.reject(new Error('a bug'))", want: "unhandled rejection: Error: a bug"},
-	{name: "exception under lead", source: "await client.lead('a', () => { throw new Error('a bug') }).catch(() => client.close())", want: "a bug"},
+	{name: "exception", source: "setTimeout(() => { throw new Error('a bug') })", want: `^uncaught exception: Error at main\.m?js:\d+$`},
+	{name: "rejection", source: "Promise.reject(new Error('a bug'))", want: `^unhandled rejection: Error at main\.m?js:\d+$`},
+	{name: "own reason", source: "setTimeout(() => { throw new Failure('no database') })", want: "^uncaught exception: no database$"},
+	{name: "exception under lead", source: "await client.lead('a', () => { throw new Error('a bug') }).catch(() => client.close())", want: `^Error at main\.m?js:\d+$`},
 	{name: "SIGTERM and exit 1", source: "process.on('SIGTERM', () => client.close().then(() => process.exit(1))); console.log('ready')", act: terminate, want: clean},
 	{name: "the recipe with a timer", args: "recipe.js", act: terminateServer, want: clean},
 

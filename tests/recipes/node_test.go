@@ -24,5 +24,5 @@ var nodeRow = row{
 		writeFile(t, dir, "main.mjs", readBlock(t, "clientsdk/js/README.md", "js", "service: 'web'", "handler"))
 		writeStart(t, dir, "node main.mjs")
 	},
-	cells: server{port: 8080, killed: "heartbeat", panicked: "uncaught exception: Error: a bug", broken: "this release cannot start"}.cells([]string{"deploy"}),
+	cells: server{port: 8080, killed: "heartbeat", panicked: "uncaught exception: Error", broken: "cannot start: Error"}.cells([]string{"deploy"}),
 }

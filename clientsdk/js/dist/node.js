@@ -92,6 +92,54 @@ var Notifier = class {
   }
 };
 
+// src/reason.ts
+var ownReason = /* @__PURE__ */ Symbol.for("rollcall.Failure");
+var identifier = /^[A-Za-z_$][\w$]{0,63}$/;
+var systemCode = /^E[A-Z][A-Z0-9_]{1,48}$/;
+var clientFile = /(^|\/)(rollcall|(js|client)\/dist\/node)\.js$/;
+function describe(thrown) {
+  try {
+    if (!isError(thrown)) return `a thrown ${thrown === null ? "null" : typeof thrown}`;
+    if (ownReason in thrown) return thrown.message;
+    const place = placeOf(thrown);
+    const code = codeOf(thrown);
+    return `${typeOf(thrown)}${place ? ` at ${place}` : ""}${code ? ` (${code})` : ""}`;
+  } catch {
+    return "a thrown object";
+  }
+}
+function isError(value) {
+  return value instanceof Error || Object.prototype.toString.call(value) === "[object Error]";
+}
+function typeOf({ name, constructor }) {
+  return [name, constructor.name].find((type) => type !== "Error" && identifier.test(type)) ?? "Error";
+}
+function codeOf({ name, code, status, pid, cmd }) {
+  if (typeof code === "string") return (name === "RollcallError" ? identifier : systemCode).test(code) ? code : void 0;
+  if (pid !== void 0 && typeof status === "number") return `exit code ${status}`;
+  if (cmd !== void 0 && typeof code === "number") return `exit code ${code}`;
+  return void 0;
+}
+function placeOf(error) {
+  const places = framesOf(error).flatMap(locate).filter(({ path }) => !clientFile.test(path));
+  const best = places.find(({ path }) => !path.includes("/node_modules/")) ?? places[0];
+  return best && `${best.path.slice(best.path.lastIndexOf("/") + 1)}:${best.line}`;
+}
+function framesOf({ stack = "", message }) {
+  if (/^[^:\n]*@/.test(stack)) return stack.split("\n");
+  const header = message ? `: ${message}` : /^[\w$]+/.exec(stack)?.[0] ?? "";
+  const start = stack.indexOf(`${header}
+    at `);
+  if (start < 0 || !message && start > 0) return [];
+  const frames = /^(\n {4}at .*)+/.exec(stack.slice(start + header.length));
+  return frames?.[0].split("\n") ?? [];
+}
+function locate(frame) {
+  const [, location = "", line = ""] = /(?:^ {4}at (?:async )?(?:[^(]* \()?|^[^@]*@)(.*):(\d+):\d+\)?$/.exec(frame) ?? [];
+  const path = location.replaceAll("\\", "/").replace(/[?#].*/, "");
+  return /^(\/|[A-Za-z]:\/|[\w-]+:\/\/.*\/)/.test(path) ? [{ path, line }] : [];
+}
+
 // src/node/crash.ts
 var maxExitDelay = 5e3;
 var clients = /* @__PURE__ */ new Set();
@@ -103,13 +151,6 @@ function reportCrashes(client) {
     if (!client.closed || !clients.delete(client) || clients.size > 0) return;
     process.off("uncaughtExceptionMonitor", noteError).off("exit", leaveAsFailed);
   });
-}
-function describe(thrown) {
-  try {
-    return String(thrown);
-  } catch {
-    return "a value without a text";
-  }
 }
 function noteError(error, origin) {
   uncaught = { reason: `${origin === "unhandledRejection" ? "unhandled rejection" : "uncaught exception"}: ${describe(error)}`, at: performance.now() };
@@ -250,12 +291,12 @@ var handshakeLinger = 2e3;
 var exitLinger = 250;
 var maxConnections = 32;
 function parseEndpoints(list, trust) {
+  if (tokenLike.test(list) || /[@?]/.test(list)) throw new TypeError("an address must not contain a token, a password or a query");
   const texts = (list || `${trust.pin ? "https" : "http"}://127.0.0.1:7700`).split(",").map((text) => text.trim()).filter(Boolean);
   if (texts.length === 0) throw new TypeError("the list of addresses is empty: name the nodes, or leave out addr and ROLLCALL_ADDR");
   return texts.map((text) => new Endpoint(parseAddress(text, trust), trust));
 }
 function parseAddress(text, { pin, authorities }) {
-  if (tokenLike.test(text) || text.includes("@")) throw new TypeError("an address must not contain a token or a password");
   let full = net.isIPv6(text) ? `[${text}]` : text;
   if (!text.includes("://")) {
     const port = authorities && !pin ? 443 : 7700;
@@ -625,7 +666,7 @@ async function shutDown(server, connections, grace) {
 }
 
 // src/node/index.ts
-import { RollcallError as RollcallError4 } from "@rollcall/client";
+import { Failure, RollcallError as RollcallError4 } from "@rollcall/client";
 
 // src/node/ticket.ts
 import { createPrivateKey, KeyObject, sign } from "node:crypto";
@@ -691,6 +732,7 @@ async function importWS() {
   }
 }
 export {
+  Failure,
   RollcallError4 as RollcallError,
   connectFromEnv,
   signTicket

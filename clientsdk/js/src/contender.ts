@@ -2,7 +2,8 @@ import { Abort } from './abort.js';
 import { lacksHost, withOwnHost } from './address.js';
 import { Countdown, fineParts } from './countdown.js';
 import { hasCode, isGone, isTransient, RollcallError, toError } from './errors.js';
-import { fitReason, release } from './record.js';
+import { fitReason } from './reason.js';
+import { release } from './record.js';
 import { hostLabel, stopwatch } from './machine.js';
 import { defaultTTL } from './releases.js';
 import { type Session, silenceFor } from './session.js';
@@ -88,8 +89,8 @@ export class Contender {
   }
 
   /** Hands the lock on, so the work must have stopped. */
-  leave(failure?: Error): void {
-    this.#failure = failure && fitReason(failure.message);
+  leave(failure?: string): void {
+    this.#failure = failure && fitReason(failure);
     this.#left.abort(released);
     this.#end(released);
     if (this.sent) void this.done.then(this.#session.releases.begin(this.ttl, this.epoch > 0, this.#overdue));

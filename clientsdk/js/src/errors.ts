@@ -1,3 +1,4 @@
+import { ownReason } from './reason.js';
 import type { Problem } from './wire.js';
 
 /** A refusal by the server, or a failure of the client. */
@@ -12,6 +13,19 @@ export class RollcallError extends Error {
     super(message, options);
     this.code = code;
     this.problem = options.problem;
+  }
+}
+
+/**
+ * Throw this to give the reason of a failure or a nack yourself. The cluster gets no message of any other exception.
+ * Every reader of the namespace and every receiver of its alerts sees the message.
+ */
+export class Failure extends Error {
+  override name = 'Failure';
+
+  /** @internal */
+  get [ownReason](): boolean {
+    return true;
   }
 }
 
@@ -46,5 +60,5 @@ export function isOwnerFull(error: unknown): error is RollcallError {
 }
 
 export function toError(thrown: unknown): Error {
-  return thrown instanceof Error ? thrown : new Error(String(thrown));
+  return thrown instanceof Error ? thrown : new Error(String(thrown), { cause: thrown });
 }

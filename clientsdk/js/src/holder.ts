@@ -1,6 +1,7 @@
 import { clockCheck, type Contender, released } from './contender.js';
 import { RollcallError, toError } from './errors.js';
 import { stopwatch } from './machine.js';
+import { describe } from './reason.js';
 import { unlessAborted, within } from './time.js';
 import type { Meta } from './wire.js';
 
@@ -46,6 +47,16 @@ export interface NamedLock extends Lock {
   readonly name: string;
 }
 
+/** A health check has thrown. The message is for this process, and the reason for the cluster. */
+class HealthError extends Error {
+  readonly reason: string;
+
+  constructor(cause: unknown) {
+    super(`the health check failed: ${toError(cause).message}`, { cause });
+    this.reason = `the health check failed: ${describe(cause)}`;
+  }
+}
+
 /** Runs the function of a contender that has its turn, tells it when to stop, and leaves when it has ended. */
 export async function hold<T>(name: string, lease: Contender, run: (lock: NamedLock) => T, options: LeadOptions, closed: AbortSignal): Promise<Awaited<T>> {
   const { stopMargin } = lease;
@@ -86,7 +97,7 @@ export async function hold<T>(name: string, lease: Contender, run: (lock: NamedL
       lease.mayRenew = () => Promise.resolve(true); // no work is left that could hang
       await lease.changed.wait(minHold - heldFor());
     }
-    lease.leave(failure);
+    lease.leave(failure instanceof HealthError ? failure.reason : failure?.message);
   };
 
   const signal = checkedSignal(stop.signal, check);
@@ -100,7 +111,7 @@ export async function hold<T>(name: string, lease: Contender, run: (lock: NamedL
   } catch (error) {
     check();
     if (signal.aborted && (error === signal.reason || toError(error).name === 'AbortError')) throw lost ?? error;
-    if (reportErrors) failure ??= toError(error);
+    if (reportErrors) failure ??= new Error(describe(error));
     if (!lost) throw error;
     throw new RollcallError('lock_lost', `${lost.message}; the function failed: ${toError(error).message}`, { cause: error });
   } finally {
@@ -116,7 +127,7 @@ async function examine(health: () => unknown, ms: number): Promise<Error | undef
     const outcome = Promise.resolve(health()).then((result) => (result === false ? new Error('the health check returned false') : undefined));
     return await within(ms, outcome, () => new Error('the health check hangs'));
   } catch (cause) {
-    return new Error(`the health check failed: ${toError(cause).message}`, { cause });
+    return new HealthError(cause);
   }
 }
 

@@ -1,7 +1,8 @@
 import { extend } from './copy.js';
 import type { Listener } from './emitter.js';
-import { hasCode, isGone, RollcallError, toError } from './errors.js';
+import { hasCode, isGone, RollcallError } from './errors.js';
 import { stopwatch } from './machine.js';
+import { describe, fitReason } from './reason.js';
 import type { Session } from './session.js';
 import type { Socket } from './socket.js';
 import { after, inNewTask } from './time.js';
@@ -27,7 +28,6 @@ const maxRemembered = 10_000; // messages that wait, and ids of handled ones; a 
 const maxAckIDs = 1000;
 const listenerWait = 3000; // for the application to add the listener of a strict message
 const maxBusy = 50; // ms of handling, after which heartbeats and acks get a turn
-const maxReason = 64; // characters, of up to 4 bytes
 
 /** Passes the messages of one mailbox to their handlers, one at a time, and acknowledges them. */
 export class Inbox {
@@ -114,8 +114,7 @@ export class Inbox {
         await this.#handle(mail, handlers);
       } catch (error) {
         this.#session.report(error);
-        const reason = [...toError(error).message.replace(/[\p{Cc}\p{Cs}]/gu, ' ')].slice(0, maxReason).join('');
-        void this.#settle('nack', { ids: [mail.id], attempt: mail.attempts + 1, reason });
+        void this.#settle('nack', { ids: [mail.id], attempt: mail.attempts + 1, reason: fitReason(describe(error)) });
       }
       this.#waiting.delete(mail.id);
 

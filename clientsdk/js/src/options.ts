@@ -76,7 +76,8 @@ function sessionURL(node: string | URL): string {
     // reported below
   }
   if (!url || !(node instanceof URL || typeof node === 'string') || !/^(http|ws)s?:$/.test(url.protocol)) {
-    throw new TypeError(`${String(node)} is not the URL of a node, such as https://n1.example:7700`);
+    const shown = /[@?]/.test(String(node)) ? 'an address with a user or a query' : String(node); // which may hold a secret
+    throw new TypeError(`${shown} is not the URL of a node, such as https://n1.example:7700`);
   }
   return `${url.protocol.replace('http', 'ws')}//${url.host}${url.pathname.replace(/(\/v1\/session)?\/*$/, '')}/v1/session`;
 }

@@ -7,6 +7,7 @@ import { Emitter } from './emitter.js';
 import { hasCode, isGone, isOwnerFull, RollcallError, toError } from './errors.js';
 import type { Message } from './inbox.js';
 import { Join } from './join.js';
+import { fitReason } from './reason.js';
 import { defaultTTL } from './releases.js';
 import { type Session, silenceFor } from './session.js';
 import type { Socket } from './socket.js';
@@ -18,19 +19,13 @@ export type State = 'disconnected' | 'connecting' | 'connected' | 'reconnecting'
 
 export interface LeaveOptions {
   failed?: boolean;
-  /** With `failed`: why. The end record keeps the first 256 bytes. */
-  reason?: string;
+  /** With `failed`: why. The end record keeps the first 256 bytes of a text, and the type and place of an error. */
+  reason?: string | Error;
 }
 
-const maxReason = 256;
 const maxQuotaPause = 2000; // between the registrations of an owner with too many leases
 const waitsPerTTL = 30; // a node delays a background heartbeat by at most TTL / waitsPerTTL,
 const longestWait = 528; // and by at most so many ms
-
-/** @internal Returns a text that fits into a frame and has no half of a surrogate pair, which a node refuses. */
-export function fitReason(reason: unknown): string {
-  return String(reason).slice(0, maxReason).replace(/\p{Surrogate}/gu, '');
-}
 
 /** @internal Ends a lease, as failed if there is a reason. */
 export async function release(session: Session, { id, epoch }: { id: string; epoch: number }, reason?: string, signal?: Signal): Promise<void> {

@@ -67,7 +67,7 @@ describe('lead', { concurrency: 6 }, () => {
       const cancel = new AbortController();
       await assert.rejects(me.lead('job', (lock) => (cancel.abort('enough'), run(lock)), { ttl, signal: cancel.signal }));
     }
-    await becomes(() => ends, ['the function ran', undefined, undefined]);
+    await becomes(() => ends.map((reason) => reason?.split(' ')[0]), ['AssertionError', undefined, undefined]);
   });
 
   test('after a restore, a waiter joins again behind the former holder', async (t) => {

@@ -71,7 +71,7 @@ describe('a backend', { concurrency: 4 }, () => {
       [{ CACERT: save('x') }, /no PEM/],
       [{ ADDR: token }, /must not contain/],
       [{ ADDR: ',' }, /empty/],
-      [{ ADDR: `${dev.address}?x` }, /want HOST/],
+      [{ ADDR: `${dev.address}?x` }, /or a query/],
       [{ ADDR: dev.url.replace('127.0.0.1', '0.0.0.0'), TOKEN: token }, /plain text/],
     ]) {
       await assert.rejects(fromEnv(t, { ADDR: dev.url, ...variables }), (error) => message.test(error.message) && !error.message.includes(token));

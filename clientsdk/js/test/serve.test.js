@@ -17,7 +17,7 @@ after(() => node.kill());
 async function setUp(t) {
   const ns = namespace();
   const [me, events] = [await client(t, node.url, { ns }), []];
-  await new Promise((watching) => me.watch({}, ({ type, lease, certificate }) => (type === 'snapshot' ? watching() : events.push(certificate?.reason ?? lease?.state ?? type))));
+  await new Promise((watching) => me.watch({}, ({ type, lease, certificate }) => (type === 'snapshot' ? watching() : events.push(certificate?.reason?.replace(/ at \S+/, '') ?? lease?.state ?? type))));
   const address = await findFreeAddress();
   const port = Number(address.split(':')[1]);
 
@@ -92,7 +92,7 @@ describe('serve', { concurrency: 3 }, () => {
   test('reports a failed start, which is never listed', async (t) => {
     const { events, run } = await setUp(t);
     assert.equal(await run("await client.serve(web, () => { throw new Error('no database') })").exited, 1);
-    await becomes(() => events, ['draining', 'cannot start: Error: no database']);
+    await becomes(() => events, ['draining', 'cannot start: Error']);
   });
 
   test('reports a start that has failed for an invalid port', async (t) => {
@@ -112,9 +112,9 @@ describe('serve', { concurrency: 3 }, () => {
   });
 
   for (const [path, code, reason, status] of [
-    ['/throw', 'await client.serve(web, server)', 'uncaught exception: Error: a bug', 1],
-    ['/reject', 'await client.serve(web, server)', 'unhandled rejection: RangeError: a bug', 1],
-    ['/throw', "process.on('uncaughtException', () => process.exit(3)); await client.register(web); await new Promise(() => server.listen(web.port))", 'uncaught exception: Error: a bug', 3],
+    ['/throw', 'await client.serve(web, server)', 'uncaught exception: Error', 1],
+    ['/reject', 'await client.serve(web, server)', 'unhandled rejection: RangeError', 1],
+    ['/throw', "process.on('uncaughtException', () => process.exit(3)); await client.register(web); await new Promise(() => server.listen(web.port))", 'uncaught exception: Error', 3],
   ]) {
     test(`a crash says why, and exits with ${status}: ${reason}`, async (t) => {
       const { events, run, request } = await setUp(t);

@@ -1,6 +1,7 @@
 // Without this, the leases of a crashed process expire a TTL later, and their end records do not say why.
 
 import type { Client } from '@rollcall/client';
+import { describe } from '../reason.js';
 
 const maxExitDelay = 5000; // a program that exits later has survived the exception
 
@@ -16,15 +17,6 @@ export function reportCrashes(client: Client): void {
     if (!client.closed || !clients.delete(client) || clients.size > 0) return;
     process.off('uncaughtExceptionMonitor', noteError).off('exit', leaveAsFailed);
   });
-}
-
-/** Returns the text of any thrown value. */
-export function describe(thrown: unknown): string {
-  try {
-    return String(thrown);
-  } catch {
-    return 'a value without a text';
-  }
 }
 
 function noteError(error: unknown, origin: string): void {

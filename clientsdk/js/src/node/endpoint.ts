@@ -18,13 +18,15 @@ const maxConnections = 32; // of each lane; the TLS handshakes of more would blo
 
 /** Reads a list as the rollcall command reads ROLLCALL_ADDR. */
 export function parseEndpoints(list: string, trust: Trust): Endpoint[] {
+  // This comes first, because the other errors quote the address, and a comma may split a password.
+  if (tokenLike.test(list) || /[@?]/.test(list)) throw new TypeError('an address must not contain a token, a password or a query');
+
   const texts = (list || `${trust.pin ? 'https' : 'http'}://127.0.0.1:7700`).split(',').map((text) => text.trim()).filter(Boolean);
   if (texts.length === 0) throw new TypeError('the list of addresses is empty: name the nodes, or leave out addr and ROLLCALL_ADDR');
   return texts.map((text) => new Endpoint(parseAddress(text, trust), trust));
 }
 
 function parseAddress(text: string, { pin, authorities }: Trust): URL {
-  if (tokenLike.test(text) || text.includes('@')) throw new TypeError('an address must not contain a token or a password');
   let full = net.isIPv6(text) ? `[${text}]` : text;
   if (!text.includes('://')) {
     const port = authorities && !pin ? 443 : 7700; // a CA without a pin is that of a proxy

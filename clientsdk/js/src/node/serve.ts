@@ -3,8 +3,8 @@ import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Client, Registration } from '@rollcall/client';
 import { lacksHost, splitAddress } from '../address.js';
+import { describe } from '../reason.js';
 import { Notifier, within } from '../time.js';
-import { describe } from './crash.js';
 
 /** A server of `node:http` or `node:https`. Only its methods are named, so that the types of this package do not need those of Node.js. */
 export interface HTTPServer {
