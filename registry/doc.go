@@ -85,6 +85,7 @@
 //	owners_profile.go                   spreads the newest profile to a person's other leases
 //	lease_join.go                       Join, which grants a device with its memberships
 //	memberships.go, meta_writes.go      merge the meta that a person's devices write in a room
+//	rooms.go                            keeps a room apart from the service of its name
 //
 // Locks:
 //
