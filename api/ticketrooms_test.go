@@ -16,7 +16,7 @@ import (
 
 const (
 	webInstance = `{"service":"web","address":"hidden.example","port":80,"meta":{"key":"hidden"}`
-	webBot      = `{"service":"web","owner":"bot"}`
+	webBot      = `{"service":"web","owner":"robot"}`
 )
 
 // grant registers a lease with the first token, and returns its epoch.
@@ -31,6 +31,7 @@ func (s *ticketServer) startWeb() {
 	s.grant("bot", webBot)
 	s.grant("hidden-plain", webInstance+`}`)
 	s.grant("hidden-owned", webInstance+`,"owner":"ann"}`)
+	s.grant("hidden-device", `{"service":"web","owner":"hidden-device"}`)
 	s.grant(wire.TicketPrefix("ann")+"hidden", webInstance+`}`)
 	machine := s.grant("hidden-machine", `{}`)
 	s.grant("hidden-child", fmt.Sprintf(`{"service":"web","parent":{"id":"hidden-machine","epoch":%d}}`, machine))
@@ -57,8 +58,8 @@ func TestATicketListsNoInstance(t *testing.T) {
 				t.Errorf("%s: got %d leases, want %d", query, page.Count, want)
 			}
 		}
-		if got := into[wire.AlivePage](s.do("GET", "/v1/alive?ns=chat&service=web", "", showing(s.first))).Count; got != 6 {
-			t.Errorf("a token got %d leases, want 6", got)
+		if got := into[wire.AlivePage](s.do("GET", "/v1/alive?ns=chat&service=web", "", showing(s.first))).Count; got != 7 {
+			t.Errorf("a token got %d leases, want 7", got)
 		}
 
 		page := ann.request("list", object{"service": "web", "limit": 2}).ok(t)
@@ -129,10 +130,10 @@ func TestATicketCountsNoInstance(t *testing.T) {
 			}
 		}
 
-		wantCount(all, 5, 2)
+		wantCount(all, 6, 3)
 		wantCount(room, 1, 1)
 		s.arrive("ann", joining("web"), "web")
-		wantCount(all, 6, 2)
+		wantCount(all, 7, 3)
 		wantCount(room, 2, 2)
 	})
 }

@@ -296,7 +296,7 @@ func (p *past) listOtherFormer() {
 func (q *Query) matches(l *Lease) bool {
 	hasTag := func(tag string) bool { return slices.Contains(l.Spec.Tags, tag) }
 	hasPair := func(pair Pair) bool { return slices.Contains(l.Spec.Meta, pair) }
-	return (q.Service == "" || l.Spec.Service == q.Service) && (!q.Personal || l.Spec.IsPersonal()) &&
+	return (q.Service == "" || l.Spec.Service == q.Service) && (!q.Personal || l.IsPersonal()) &&
 		(q.Owner == "" || l.Spec.Owner == q.Owner) && (q.Parent == "" || l.Spec.Parent.ID == q.Parent) &&
 		(len(q.States) == 0 || slices.Contains(q.States, l.State)) &&
 		every(q.Tags, hasTag) && every(q.Meta, hasPair)

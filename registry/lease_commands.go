@@ -451,7 +451,7 @@ func (s *State) rewriteLease(slot uint32, to *Lease) {
 	s.leases.Rewrite(slot, &leases.Update{Content: to.Spec.content(), TTL: to.TTL, State: leases.State(to.State), Resumes: leases.State(to.Resumes)})
 	s.locks.Touch(to.Epoch)
 
-	if to.Spec.IsPersonal() != wasPersonal {
+	if to.IsPersonal() != wasPersonal {
 		s.owners.Recount(s.owners.Find(to.NS, to.Spec.Owner), s.leases.At(slot))
 	}
 }

@@ -19,7 +19,7 @@ type Query struct {
 	Tags    []string
 	Meta    []Pair
 	States  []LeaseState // none: Alive, Draining and Held
-	// Personal selects only the leases for which Spec.IsPersonal is true.
+	// Personal selects only the leases for which Lease.IsPersonal is true.
 	Personal bool
 	// Flapping selects the ids that flap at Now (cluster time), or those that do not.
 	// Nil selects both.

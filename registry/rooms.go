@@ -10,9 +10,10 @@ import (
 // A room and a service may have the same name, but have no lease in common. The personal leases
 // of a name are the room, and tickets reach no others.
 
-// IsPersonal reports whether the lease stands for a person or a device: it has an owner, and no
-// port. Discovery sends requests to a lease with a port, whoever owns it.
-func (s *Spec) IsPersonal() bool { return leases.IsPersonal(s.Owner, s.Port) }
+// IsPersonal reports whether the lease stands for a person: it has an owner other than its id, and no
+// port. A lease that owns itself is a device of a fleet. Discovery sends requests to a lease with a
+// port, whoever owns it.
+func (l *Lease) IsPersonal() bool { return leases.IsPersonal(l.ID, l.Spec.Owner, l.Spec.Port) }
 
 // RoomCount is Count for the personal leases of a service.
 func (s *State) RoomCount(ns, room string) (c Count) {
@@ -37,7 +38,7 @@ func (s *State) IsClosedToTickets(ns, id string) bool {
 
 	ended, known := s.Certificate(ns, id)
 	owner := ended.details.Ties().Owner
-	return known && (!leases.IsPersonal(owner, ended.port) || !ticketid.Matches(id, owner))
+	return known && (!leases.IsPersonal(id, owner, ended.port) || !ticketid.Matches(id, owner))
 }
 
 // audience says which leases of a service get a message to it.

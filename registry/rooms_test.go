@@ -13,7 +13,7 @@ var annsTab = ticketid.Prefix("ann") + "d"
 func newSharedName(t *testing.T, rules uint32) ownerMail {
 	b := ownerMail{newBenchAt(t, &SetRules{Level: rules})}
 	b.join(annsTab+".room", b.expect(OK, deviceGrant(annsTab, "ann")))
-	b.expect(OK, grantInRoom("bot", Spec{Owner: "bot"}))
+	b.expect(OK, grantInRoom("bot", Spec{Owner: "robot"}))
 	return b
 }
 
@@ -28,14 +28,16 @@ func TestARoomAndAServiceShareNoMail(t *testing.T) {
 
 	b.expect(OK, grantInRoom("plain", Spec{}))
 	b.expect(OK, grantInRoom("owned", Spec{Owner: "ann", Port: 80}))
+	b.expect(OK, grantInRoom("valve", Spec{Owner: "valve"}))
 	b.deliver(sentBy("owner:ann", toRoom(2)), 2, 0)
-	b.deliver(sentBy("token:t", toRoom(3)), 3, 0)
-	b.deliver(toRoom(4), 3, 0)
+	b.deliver(sentBy("token:t", toRoom(3)), 4, 0)
+	b.deliver(toRoom(4), 4, 0)
 
 	b.shows(annsTab, 1, 2)
 	b.shows("bot", 1, 2, 3, 4)
 	b.shows("plain", 3, 4)
 	b.shows("owned", 3, 4)
+	b.shows("valve", 3, 4)
 }
 
 func TestMailReachesAllLeasesOfANameBelowRoomRules(t *testing.T) {
@@ -78,13 +80,13 @@ func TestRoomCountFollowsPorts(t *testing.T) {
 	}
 
 	step(grantInRoom("plain", Spec{}), Count{Leases: 2, Owners: 2})
-	step(grantInRoom("bot-2", Spec{Owner: "bot", Port: 80}), Count{Leases: 2, Owners: 2})
-	epoch := step(grantInRoom("eve", Spec{Owner: "eve", Port: 80}), Count{Leases: 2, Owners: 2}).Lease.Epoch
+	step(grantInRoom("bot-2", Spec{Owner: "robot", Port: 80}), Count{Leases: 2, Owners: 2})
+	epoch := step(grantInRoom("eve", Spec{Owner: "eva", Port: 80}), Count{Leases: 2, Owners: 2}).Lease.Epoch
 	step(&Patch{NS: "ns", ID: "eve", Epoch: epoch, Port: new(uint16(0))}, Count{Leases: 3, Owners: 3})
 	step(&Patch{NS: "ns", ID: "eve", Epoch: epoch, Port: new(uint16(81))}, Count{Leases: 2, Owners: 2})
 	step(&Evict{NS: "ns", ID: "eve"}, Count{Leases: 2, Owners: 2})
 	step(&Evict{NS: "ns", ID: "bot"}, Count{Leases: 1, Owners: 1})
-	step(grantInRoom("bot-2", Spec{Owner: "bot"}), Count{Leases: 2, Owners: 2})
+	step(grantInRoom("bot-2", Spec{Owner: "robot"}), Count{Leases: 2, Owners: 2})
 }
 
 func TestAMembershipDoesNotWriteTheMetaOfItsOwnersInstance(t *testing.T) {

@@ -21,7 +21,7 @@ type Filter struct {
 	View     View
 	Statuses bool // ViewOwners also reports changes of status
 	// Personal hides the leases that are not personal, also within the events of one that is. It has
-	// no effect on ViewOwners. See registry.Spec.IsPersonal.
+	// no effect on ViewOwners. See registry.Lease.IsPersonal.
 	Personal bool
 
 	all bool // matches every event; the other fields are ignored

@@ -4,7 +4,7 @@ import "github.com/rollcall/rollcall/registry"
 
 // hides reports whether Filter.Personal keeps a lease, which may be nil, from the reader.
 func (f *Filter) hides(l *registry.Lease) bool {
-	return f.Personal && f.View != ViewOwners && l != nil && !l.Spec.IsPersonal()
+	return f.Personal && f.View != ViewOwners && l != nil && !l.IsPersonal()
 }
 
 // visiblePart returns a matching event without the lease that the filter hides, or e itself if it has

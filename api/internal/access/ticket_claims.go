@@ -78,7 +78,7 @@ func (g *Guard) AuthorizeOwnID(who Caller, permission, id string) error {
 }
 
 // SeesLease reports whether a list may show a lease to the caller. A ticket sees no instance.
-func (c Caller) SeesLease(l *registry.Lease) bool { return !c.HasTicket() || l.Spec.IsPersonal() }
+func (c Caller) SeesLease(l *registry.Lease) bool { return !c.HasTicket() || l.IsPersonal() }
 
 // OwnsID reports whether an id is in the id space of the caller's ticket.
 func (c Caller) OwnsID(ns, id string) bool {

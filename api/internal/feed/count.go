@@ -120,8 +120,8 @@ func mayHaveChanged(replica *registry.Replica, f *watch.Filter, after uint64) bo
 			return matches
 		}
 
-		was, is := &e.Before.Spec, &e.Lease.Spec
-		return was.Service != is.Service || f.Personal && was.IsPersonal() != is.IsPersonal()
+		was, is := e.Before, e.Lease
+		return was.Spec.Service != is.Spec.Service || f.Personal && was.IsPersonal() != is.IsPersonal()
 	})
 }
 

@@ -146,7 +146,7 @@ func (r *room) nextRoster() (next *roster, upTo uint64, err error) {
 		}
 		for _, e := range events {
 			for _, l := range [...]*registry.Lease{e.Before, e.Lease} {
-				if l != nil && l.Spec.IsPersonal() {
+				if l != nil && l.IsPersonal() {
 					changes[l.Spec.Owner] = nil
 					// A new member waits for a revision that includes it, also if it is only a second tab.
 					announce = announce || l.Epoch == e.Revision

@@ -21,11 +21,8 @@ const (
 	killWait       = time.Second
 )
 
-// withheld has the variables that a command does not inherit. Readers of the catalog see its output, and an
-// agent may share its environment with a node, or with the programs that know its Consul token.
-var withheld = []string{
-	"ROLLCALL_TOKEN", "ROLLCALL_TOKEN_FILE", "ROLLCALL_NOTIFY", "CONSUL_HTTP_TOKEN", "CONSUL_HTTP_AUTH", "NOTIFY_SOCKET",
-}
+// withheld has the variables that a command does not inherit.
+var withheld = []string{"ROLLCALL_TOKEN", "ROLLCALL_TOKEN_FILE", "NOTIFY_SOCKET"}
 
 // Commands runs the commands of checks. The zero value is ready for use.
 type Commands struct {

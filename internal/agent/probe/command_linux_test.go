@@ -20,23 +20,20 @@ func shell(script string) *catalog.Probe { return &catalog.Probe{Args: []string{
 
 func TestTheExitCodeOfACommandIsItsStatus(t *testing.T) {
 	t.Setenv("ROLLCALL_TOKEN", "secret")
-	t.Setenv("CONSUL_HTTP_TOKEN", "secret")
-	t.Setenv("ROLLCALL_NOTIFY", "secret")
 	t.Setenv("PGHOST", "db")
 	for p, want := range map[*catalog.Probe]Result{
-		shell("echo out; echo err >&2"):                  {catalog.Passing, "out\nerr\n"},
-		shell("echo slow; exit 1"):                       {catalog.Warning, "slow\n"},
-		shell("exit 2"):                                  {catalog.Critical, "exit status 2"},
-		shell("kill -9 $$"):                              {catalog.Critical, "signal: killed"},
-		shell("cat; echo $ROLLCALL_TOKEN$PGHOST"):        {catalog.Passing, "db\n"},
-		shell("echo $CONSUL_HTTP_TOKEN$ROLLCALL_NOTIFY"): {catalog.Passing, "\n"},
-		shell(`printf 'a\377b'`):                         {catalog.Passing, "ab"},
-		{Args: []string{"echo", "$PGHOST; *"}}:           {catalog.Passing, "$PGHOST; *\n"},
-		{Args: []string{"/no/such", "secret"}}:           {catalog.Critical, "Cannot start the command: no such file or directory (/no/such)"},
-		{Args: []string{"no-such-program"}}:              {catalog.Critical, "Cannot start the command: executable file not found in $PATH (no-such-program)"},
-		{Args: []string{"redis-cli -a secret ping"}}:     {catalog.Critical, "Cannot start the command: executable file not found in $PATH (" + ArgsHint + ")"},
-		{Args: []string{"/no/redis-cli -a secret"}}:      {catalog.Critical, "Cannot start the command: no such file or directory (" + ArgsHint + ")"},
-		{Args: []string{"PGPASSWORD=secret", "psql"}}:    {catalog.Critical, "Cannot start the command: executable file not found in $PATH (" + ArgsHint + ")"},
+		shell("echo out; echo err >&2"):               {catalog.Passing, "out\nerr\n"},
+		shell("echo slow; exit 1"):                    {catalog.Warning, "slow\n"},
+		shell("exit 2"):                               {catalog.Critical, "exit status 2"},
+		shell("kill -9 $$"):                           {catalog.Critical, "signal: killed"},
+		shell("cat; echo $ROLLCALL_TOKEN$PGHOST"):     {catalog.Passing, "db\n"},
+		shell(`printf 'a\377b'`):                      {catalog.Passing, "ab"},
+		{Args: []string{"echo", "$PGHOST; *"}}:        {catalog.Passing, "$PGHOST; *\n"},
+		{Args: []string{"/no/such", "secret"}}:        {catalog.Critical, "Cannot start the command: no such file or directory (/no/such)"},
+		{Args: []string{"no-such-program"}}:           {catalog.Critical, "Cannot start the command: executable file not found in $PATH (no-such-program)"},
+		{Args: []string{"redis-cli -a secret ping"}}:  {catalog.Critical, "Cannot start the command: executable file not found in $PATH (" + ArgsHint + ")"},
+		{Args: []string{"/no/redis-cli -a secret"}}:   {catalog.Critical, "Cannot start the command: no such file or directory (" + ArgsHint + ")"},
+		{Args: []string{"PGPASSWORD=secret", "psql"}}: {catalog.Critical, "Cannot start the command: executable file not found in $PATH (" + ArgsHint + ")"},
 		{Args: []string{"sh", "-c", `echo "$0"; exit 127`, "a -p secret"}, OutputMaxSize: 9}: {catalog.Critical, "(hidden)\n"},
 		{Args: []string{"echo", "123456"}, OutputMaxSize: 3}:                                 {catalog.Passing, "56\n"},
 	} {

@@ -89,11 +89,11 @@ func (t *Table) MarkContender(slot uint32) { t.At(slot).marks |= contends }
 // ByTicket reports whether the lease is a ticket's. See registry.Lease.ByTicket.
 func (l *Lease) ByTicket() bool { return l.HasTies() && l.Packed.ByTicket() }
 
-// IsPersonal is registry.Spec.IsPersonal for a lease with this owner and port.
-func IsPersonal(owner string, port uint16) bool { return owner != "" && port == 0 }
+// IsPersonal is registry.Lease.IsPersonal for a lease with this id, owner and port.
+func IsPersonal(id, owner string, port uint16) bool { return owner != "" && owner != id && port == 0 }
 
-// IsPersonal is registry.Spec.IsPersonal.
-func (l *Lease) IsPersonal() bool { return IsPersonal(l.Ties().Owner, l.Port) }
+// IsPersonal is registry.Lease.IsPersonal.
+func (l *Lease) IsPersonal() bool { return IsPersonal(l.ID(), l.Ties().Owner, l.Port) }
 
 // IsProtectable reports whether a lease can be held, and counts towards a hold. A child is held with
 // its parent instead. Pinged jobs that run at the same hour also die together. The leases of tickets

@@ -40,7 +40,7 @@ func (t *Table) joinGroup(o *Owner, l *leases.Lease, ties *leases.Ties) {
 		g.since = l.Granted
 	}
 
-	g.countLease(o, leases.IsPersonal(ties.Owner, l.Port), 1)
+	g.countLease(o, leases.IsPersonal(l.ID(), ties.Owner, l.Port), 1)
 	g.since = min(g.since, l.Granted)
 	if o.isOwnLease(l, ties) {
 		g.devices++
@@ -56,7 +56,7 @@ func (t *Table) leaveGroup(o *Owner, l *leases.Lease, ties *leases.Ties) {
 		o.ownGroup = 0
 	}
 
-	g.countLease(o, leases.IsPersonal(ties.Owner, l.Port), -1)
+	g.countLease(o, leases.IsPersonal(l.ID(), ties.Owner, l.Port), -1)
 	if g.leases == nil {
 		*g = group{}
 	}
