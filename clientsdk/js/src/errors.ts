@@ -1,4 +1,4 @@
-import { ownReason } from './reason.js';
+import { ownReason, textOf } from './reason.js';
 import type { Problem } from './wire.js';
 
 /** A refusal by the server, or a failure of the client. */
@@ -22,6 +22,11 @@ export class RollcallError extends Error {
  */
 export class Failure extends Error {
   override name = 'Failure';
+
+  /** An exception as the reason gives only its type and place. */
+  constructor(reason?: unknown, options?: ErrorOptions) {
+    super(textOf(reason ?? ''), options);
+  }
 
   /** @internal */
   get [ownReason](): boolean {

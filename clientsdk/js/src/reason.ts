@@ -31,10 +31,14 @@ export function describe(thrown: unknown): string {
   }
 }
 
+/** Returns the text of a reason that the program has given, which may be an exception. */
+export function textOf(reason: unknown): string {
+  return isError(reason) ? describe(reason) : String(reason);
+}
+
 /** Returns as much of a reason as a node accepts. */
 export function fitReason(reason: unknown): string {
-  const text = isError(reason) ? describe(reason) : String(reason);
-  const printable = text.slice(0, maxReason).replace(/\p{Cc}/gu, ' ').replace(/\p{Cs}/gu, '');
+  const printable = textOf(reason).slice(0, maxReason).replace(/\p{Cc}/gu, ' ').replace(/\p{Cs}/gu, '');
   const { read } = new TextEncoder().encodeInto(printable, new Uint8Array(maxReason));
   return printable.slice(0, read);
 }

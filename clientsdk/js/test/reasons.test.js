@@ -57,6 +57,7 @@ describe('reasons', () => {
     ['a stack of Firefox', () => raise(Object.assign(new Error(secret), { stack: `f@https://shop/app.js?key=${secret}:7:1\n` })), 'Error at app.js:7'],
     ['a string', () => raise(secret), 'a thrown string'],
     ['an object', () => raise({ message: secret, stack: forged }), 'a thrown object'],
+    ['a Failure around an exception', () => raise(new Failure(new RangeError(secret))), 'RangeError at HERE'],
     ['a Failure', () => raise(new Failure('disk full', { cause: secret })), 'disk full'],
   ]) {
     const want = pattern.replace('HERE', placeOf(work));

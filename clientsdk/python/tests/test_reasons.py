@@ -54,6 +54,10 @@ def give_reason() -> None:
     raise rollcall.Failure("disk full") from OSError(errno.ENOSPC, SECRET)
 
 
+def wrap_exception() -> None:
+    raise rollcall.Failure("no backup", OSError(errno.ENOSPC, SECRET))
+
+
 def place(function: Callable[[], None]) -> str:
     return f"{HERE}:{function.__code__.co_firstlineno + 1}"
 
@@ -73,6 +77,7 @@ def reason_of(api: Api, id: str) -> str:
         pytest.param(raise_group, f"ValueError {place(raise_group)}", marks=SINCE_3_11),
         (run_without_a_file, f"ValueError {place(run_without_a_file)}"),
         (give_reason, "disk full"),
+        (wrap_exception, "no backup: OSError (ENOSPC)"),
     ],
 )
 def test_every_block_reports_type_and_place(

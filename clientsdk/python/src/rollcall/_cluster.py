@@ -184,7 +184,8 @@ class Cluster:
         except RollcallError as error:
             if not (self.may_pass(error) if admitted else isinstance(error, UnavailableError)):
                 raise
-            self.warn("the cluster is unavailable; retrying", error)
+            cause = "refuses the token" if error.code == "unauthenticated" else "is unavailable"
+            self.warn(f"the cluster {cause}; retrying", error)
             await asyncio.sleep(getattr(error, "retry_after", 1))
             return None
 

@@ -41,7 +41,7 @@ def describe(error: BaseException) -> str:
         places += traceback.walk_tb(error.__traceback__)
 
     if isinstance(error, Failure):
-        return str(error)
+        return _text_of(error)
     if isinstance(error, SystemExit):
         return describe_exit(error.code, places)
 
@@ -53,7 +53,7 @@ def describe(error: BaseException) -> str:
 def describe_exit(status: object, places: Sequence[Place] = ()) -> str:
     """Return the reason for an argument of sys.exit. Python prints one that is no number, and exits with 1."""
     if isinstance(status, Failure):
-        return str(status)
+        return _text_of(status)
 
     code = int(status) if isinstance(status, int) else 1
     in_files = [place for place in places if _helpfulness(place[0]) != _WITHOUT_FILE]  # multiprocessing uses python -c
@@ -73,6 +73,13 @@ def failure_query(reason: Reason | None) -> dict[str, str]:
 def is_named(error: BaseException | None, name: str) -> bool:
     """Like `isinstance`, for a class that cannot be imported here."""
     return any(kind.__name__ == name for kind in type(error).__mro__)
+
+
+def _text_of(failure: Failure) -> str:
+    """Return the text of a Failure, without the text of an exception that the program has wrapped in it."""
+    if not any(isinstance(part, BaseException) for part in failure.args):
+        return str(failure)
+    return ": ".join(fit_reason(part) for part in failure.args)
 
 
 def _at(places: Sequence[Place]) -> str:
