@@ -1,7 +1,6 @@
 package api_test
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
@@ -13,26 +12,26 @@ func TestNewTokenIsBoundToTheNamespaceOfItsRequest(t *testing.T) {
 	s := newTokenServer(t)
 	for _, tt := range []struct {
 		query, body string
-		want        []string
+		want        string
 	}{
-		{"", `{"role":"reader"}`, []string{"default"}},
-		{"?ns=shop", `{"role":"reader"}`, []string{"shop"}},
-		{"?ns=shop", `{"role":"service","ids":["a"]}`, []string{"shop"}},
-		{"?ns=shop", `{"role":"device","ids":["a"]}`, []string{"shop"}},
-		{"?ns=shop", `{"role":"gateway"}`, []string{"shop"}},
-		{"?ns=shop", `{"role":"gateway","namespaces":["chat"]}`, []string{"chat"}},
-		{"?ns=shop", `{"role":"gateway","namespaces":["*"]}`, nil},
-		{"?ns=shop", `{"role":"reader","backup":true}`, nil},
-		{"?ns=shop", `{"role":"operator"}`, nil},
-		{"?ns=shop", `{"role":"admin"}`, nil},
+		{"", `{"role":"reader"}`, "default"},
+		{"?ns=shop", `{"role":"reader"}`, "shop"},
+		{"?ns=shop", `{"role":"service","ids":["a"]}`, "shop"},
+		{"?ns=shop", `{"role":"device","ids":["a"]}`, "shop"},
+		{"?ns=shop", `{"role":"gateway"}`, "shop"},
+		{"?ns=shop", `{"role":"gateway","namespaces":["chat"]}`, "chat"},
+		{"?ns=shop", `{"role":"gateway","namespaces":["*"]}`, ""},
+		{"?ns=shop", `{"role":"reader","backup":true}`, ""},
+		{"?ns=shop", `{"role":"operator"}`, ""},
+		{"?ns=shop", `{"role":"admin"}`, ""},
 	} {
 		created := into[wire.CreatedToken](s.do("POST", "/v1/tokens"+tt.query, tt.body, s.first).is(201))
-		if !slices.Equal(created.Namespaces, tt.want) {
-			t.Errorf("%s %s: got the namespaces %q, want %q", tt.query, tt.body, created.Namespaces, tt.want)
+		if created.NS != tt.want {
+			t.Errorf("%s %s: got the namespace %q, want %q", tt.query, tt.body, created.NS, tt.want)
 		}
 
 		wantStatus := 403
-		if tt.want == nil {
+		if tt.want == "" {
 			wantStatus = 200
 		}
 		s.do("GET", "/v1/alive?ns=private", "", header("Authorization", "Bearer "+created.Token)).is(wantStatus)

@@ -98,10 +98,10 @@ type NewToken struct {
 
 // CreatedToken is the answer to POST /v1/tokens, the only one that has the token's text.
 type CreatedToken struct {
-	ID         string   `json:"id"`
-	Token      string   `json:"token"`
-	Namespaces []string `json:"namespaces,omitempty"`  // that the token is bound to; empty: all
-	NoServices bool     `json:"no_services,omitempty"` // the token may enter no service
+	ID         string `json:"id"`
+	Token      string `json:"token"`
+	NS         string `json:"ns,omitempty"`          // the token's namespace, if it is bound to exactly one
+	NoServices bool   `json:"no_services,omitempty"` // the token may enter no service
 }
 
 // Token describes a token. It holds nothing secret.

@@ -233,7 +233,7 @@ func TestRelayedRefusalHasSubcode(t *testing.T) {
 		s := c.startSecuredNodes(3)
 		token := s.createToken(wire.NewToken{Role: wire.RoleService, Services: []string{"web"}})
 		follower := s.newClient(c.anyFollower().host, viaNetHTTP)
-		detail := "token " + token.ID + ` is bound to the services web: use another token for the service "pay" of "pay@x"`
+		detail := "token " + token.ID + ` is bound to the services web: use another token for the service "pay" of "pay@x", created with --service "pay"`
 
 		var relayed wire.RelayResult
 		relay := fmt.Sprintf(`{"method":"PUT","path":"/v1/catalog/register","body":%q}`, `{"Node":"x","Address":"h","Service":{"Service":"pay"}}`)

@@ -43,7 +43,10 @@ func (s *Admin) PostToken(ctx context.Context, r *exchange.Request) (exchange.Re
 		return exchange.Response{}, err
 	}
 
-	created := wire.CreatedToken{ID: t.ID, Token: credential.Text(), Namespaces: t.Namespaces, NoServices: t.HasNoServices()}
+	created := wire.CreatedToken{ID: t.ID, Token: credential.Text(), NoServices: t.HasNoServices()}
+	if len(t.Namespaces) == 1 {
+		created.NS = t.Namespaces[0]
+	}
 	return exchange.Response{Status: http.StatusCreated, Body: created}, nil
 }
 

@@ -89,8 +89,8 @@ func (c *tokenCreateCommand) createToken(cmd *cobra.Command, r *command.Client, 
 
 // describeDefaults names the bindings that the token has got without a flag.
 func (c *tokenCreateCommand) describeDefaults(created wire.CreatedToken) (lines []string) {
-	if len(c.token.Namespaces) == 0 && len(created.Namespaces) > 0 {
-		lines = append(lines, "The token is bound to the namespace "+created.Namespaces[0]+". For another, or for all, use --ns NAME or --ns '*'.")
+	if len(c.token.Namespaces) == 0 && created.NS != "" {
+		lines = append(lines, "The token is bound to the namespace "+created.NS+". For another, or for all, use --ns NAME or --ns '*'.")
 	}
 	if created.NoServices {
 		lines = append(lines, "The token enters no service. For one, or for all, use --service NAME or --service '*'.")
