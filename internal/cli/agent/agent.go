@@ -61,7 +61,7 @@ For the whole recipe, see docs/guides/alerts.md#watch-a-url-a-port-or-a-machine.
 
 The agent also serves the Consul API to the programs of this machine, and runs their HTTP, TCP, gRPC and TTL checks. It is a client
 of the cluster and one node of the catalog. Its services leave every list within --ttl when the machine dies.
-On a secured cluster, programs can register only if the agent has --consul-token-file or --insecure.
+If the agent has a token for its cluster, programs can register only with --consul-token-file or --insecure.
 
 On SIGINT or SIGTERM its services leave at once, and return with the next start. On SIGUSR2 it exits without leaving,
 for a restart that nobody notices. On SIGHUP it reads --services again.`,
@@ -91,7 +91,7 @@ for a restart that nobody notices. On SIGHUP it reads --services again.`,
 	f.StringSliceVar(&o.DNS.Recursors, "dns-recursors", nil, "resolvers, as IP or IP:port, that DNS asks for the addresses of instances that have a host name")
 	f.IntVar(&o.DNS.UDPSize, "dns-udp-size", 0, "maximum size of a DNS response over UDP, in bytes; 0 means 1232, or 8192 over loopback")
 	flagparse.AcceptSize(f.Lookup("dns-udp-size"))
-	f.BoolVar(&o.Insecure, "insecure", false, "without --consul-token-file, accept writes on a secured cluster, and serve the Consul API to other machines; also serve DNS to them")
+	f.BoolVar(&o.Insecure, "insecure", false, "without --consul-token-file, accept writes despite a token for the cluster, and serve the Consul API to other machines; also serve DNS to them")
 	f.StringSliceVar(&o.Hosts, "allowed-hosts", nil, "other names under which clients reach the agent, separated by commas")
 	f.StringVar(&o.logFormat, "log-format", "text", "text or json")
 	f.BoolVar(&o.checkConfig, "check-config", false, "validate the flags and the services, and exit")

@@ -71,4 +71,10 @@ func TestReloadFlagReturnsTheAgentsResult(t *testing.T) {
 	if _, complaint := cli.Run(t, 1, args...); !strings.Contains(complaint, "the cluster refuses db") {
 		t.Errorf("it says %q", complaint)
 	}
+
+	status = http.StatusForbidden
+	t.Setenv("CONSUL_HTTP_TOKEN", "s3cret")
+	if _, got := cli.Run(t, 1, args[:len(args)-2]...); !strings.Contains(got, "--consul-token-file") {
+		t.Errorf("got %q, want the flag for the token", got)
+	}
 }

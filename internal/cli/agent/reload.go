@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +30,7 @@ func (o *options) requestReload(ctx context.Context) error {
 		return err
 	}
 	req.Host = "localhost" // --consul-addr may have a name that --allowed-hosts lacks
-	req.Header.Set("X-Consul-Token", o.Token)
+	req.Header.Set("X-Consul-Token", cmp.Or(o.Token, os.Getenv("CONSUL_HTTP_TOKEN")))
 	res, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req) // no proxy, no redirects
 	if err != nil {
 		return hangUpUnit(fmt.Errorf("no agent responds at %s: start it, or give its --consul-addr: %w", o.ConsulAddr, err))
@@ -41,6 +42,9 @@ func (o *options) requestReload(ctx context.Context) error {
 	text, _ := io.ReadAll(io.LimitReader(res.Body, maxReloadResult)) // the status says enough without it
 	if res.StatusCode == http.StatusInternalServerError {            // the reload itself has failed
 		return errors.New(strings.TrimSpace(string(text)))
+	}
+	if res.StatusCode == http.StatusForbidden {
+		return hangUpUnit(errors.New("the agent wants its Consul token: give its --consul-token-file, or set CONSUL_HTTP_TOKEN"))
 	}
 	return hangUpUnit(errors.New(res.Status + ": " + strings.TrimSpace(string(text))))
 }

@@ -30,7 +30,7 @@ const AdviceNewToken = "ask an admin for a new one: rollcall token create"
 // advicePlainText is the advice for a secured node that was asked in plain text. The usual
 // cause is a missing token, since a token makes HTTPS the default.
 const advicePlainText = "set ROLLCALL_TOKEN or --token-file (sudo drops the variable) to a token that begins with " + wire.TokenPrefix +
-	", and write https:// in --addr or ROLLCALL_ADDR if the address has a scheme"
+	", and write https:// in --addr or ROLLCALL_ADDR if the address has a scheme; rollcall secret show admin-token prints the first token"
 
 // explainPlainText returns the refusal of a request in plain text.
 func explainPlainText() *Refusal {

@@ -78,6 +78,9 @@ func (v *endpointReport) checkReachable() finding {
 		}
 	case fromProxy:
 		return finding{verdictFail, "endpoint", fmt.Sprintf("a proxy responds at %s, not a node: %v", v.addr, v.err), command.AdviceForProxy(answer.Status)}
+	case v.hasDeviceToken():
+		found := fmt.Sprintf("the node at %s accepts token %s of a device, which may not examine the cluster", v.addr, v.access.Token.ID)
+		return finding{verdictOK, "token", found, ""}
 	case v.err != nil && v.access != nil:
 		return finding{verdictFail, "token", fmt.Sprintf("the node at %s knows the token, but refuses the request: %v", v.addr, v.err), "name a namespace of the token with --ns or ROLLCALL_NS"}
 	case command.ReasonOf(v.err) == wire.ReasonLocalOnly:

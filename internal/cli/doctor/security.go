@@ -43,6 +43,11 @@ func (v *endpointReport) queryAccess(ctx context.Context, r *command.Client) {
 	}
 }
 
+// hasDeviceToken reports whether the node has accepted doctor's token as that of a device.
+func (v *endpointReport) hasDeviceToken() bool {
+	return v.access != nil && v.access.Token != nil && v.access.Token.Role == wire.RoleDevice
+}
+
 // hasSecret reports whether the node is known to run with a secret.
 func (v *endpointReport) hasSecret() bool { return v.access != nil && v.access.Mode != wire.AccessOpen }
 
@@ -140,7 +145,7 @@ func checkModes(byMode map[string][]string, exposed []string) (out []finding) {
 	if optional := strings.Join(byMode[wire.AccessOptional], ", "); optional != "" {
 		out = append(out, finding{
 			verdictWarn, "secret", "requests without a token still have all rights on " + optional,
-			"restart all nodes with --secret-mode prefer, and with require when every client has https and a token",
+			"once all nodes run with --secret-mode prefer and every client has https and a token, restart them with require",
 		})
 	}
 	if required := strings.Join(byMode[wire.AccessRequired], ", "); required != "" {
@@ -152,7 +157,7 @@ func checkModes(byMode map[string][]string, exposed []string) (out []finding) {
 // checkExposure judges a cluster in which no node has a secret.
 func checkExposure(nodes string, exposed []string) finding {
 	if len(exposed) == 0 {
-		return finding{verdictOK, "secret", "no secret on " + nodes + ", so other machines are refused", ""}
+		return finding{verdictOK, "secret", "no secret on " + nodes + ": only programs on that machine have access, which includes a proxy that adds no header", ""}
 	}
 	return finding{
 		verdictWarn, "secret", "no secret on " + strings.Join(exposed, ", ") + ": everybody who reaches a node can read, change and erase all data",
