@@ -241,7 +241,7 @@ func (m *machine) upgradeOpenNode(t *testing.T) {
 		m.expectProperty(t, "MainPID", pid)
 	}
 
-	m.expectRestart(t, upgradeWith(`EnvironmentFile=/open.env\nEnvironment=ROLLCALL_INSECURE=true`))
+	m.expectRestart(t, upgradeWith(`EnvironmentFile=/open.env\nEnvironment=ROLLCALL_INSECURE=true ROLLCALL_ADVERTISE=127.0.0.1`)) // the container has no network
 	m.run(t, "rm "+dropIn+"; systemctl daemon-reload; systemctl restart rollcall")
 }
 

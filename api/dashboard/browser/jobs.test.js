@@ -73,7 +73,7 @@ test('the output of a job is shown as text, and an operator pauses, resumes and 
   await node.request('POST', `/v1/jobs/${UGLY_ID}/runs?ns=ops&ttl=25h&exit=3`, { host: markup, output: `${'x'.repeat(2000)}\n${markup}\n` });
   /** @param {string} role */
   const signIn = async (role) => {
-    await page.getByLabel('Token', { exact: true }).fill((await node.request('POST', '/v1/tokens', { role })).token);
+    await page.getByLabel('Token', { exact: true }).fill((await node.request('POST', '/v1/tokens?ns=ops', { role })).token);
     await page.keyboard.press('Enter');
   };
   /** @type {(verb: string, headline: RegExp) => Promise<void>} */
