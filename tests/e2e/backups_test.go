@@ -105,7 +105,7 @@ func TestBundleHasNoSecretsOrNames(t *testing.T) {
 		p.start()
 	}
 	c.awaitReady(t, patience)
-	weak := c.createToken(t, "--role", "reader", "--name", "planted-token", "--expires", "1h")
+	weak := c.createToken(t, "--role", "reader", "--ns", "*", "--name", "planted-token", "--expires", "1h")
 	key := "MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE="
 	keyFile := filepath.Join(t.TempDir(), "ticket.pub")
 	writePrivateFile(t, keyFile, "-----BEGIN PUBLIC KEY-----\n"+key+"\n-----END PUBLIC KEY-----\n")

@@ -109,7 +109,7 @@ func (s *readerSite) readersOfLiveLeases(alerts *alertSink) map[string]reader {
 	return map[string]reader{
 		"list": has(s.text(s.node.endpoint() + wire.PathAlive)),
 		"watch": func(k leaseKind) bool {
-			return slices.ContainsFunc(watched, func(l wire.Lease) bool { return l.Address == k.address() })
+			return slices.ContainsFunc(watched, func(l wire.Lease) bool { return slices.Contains(l.Tags, k.tag()) })
 		},
 		"lookup": func(k leaseKind) bool {
 			var found wire.Found

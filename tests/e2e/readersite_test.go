@@ -132,6 +132,8 @@ func (s *readerSite) add(k leaseKind, ns string, n int, ttl time.Duration) {
 	}
 	if k.ticket {
 		ticket = s.signTicket(ns, k.owner)
+		r.Address, r.Port = "", 0       // a ticket may not set them; the kind backend has both under a ticket's prefix
+		r.Meta["address"] = k.address() // by which readers of text find the lease
 	}
 	switch {
 	case k.child:
