@@ -28,7 +28,7 @@ import (
 const Scheme = "rollcall"
 
 // NewBuilder returns a builder of resolvers that ask the cluster of config. A secured cluster
-// wants a token of the role reader. Each gRPC channel holds one watch until it is closed or
+// wants a reader token for the namespace. Each gRPC channel holds one watch until it is closed or
 // idle. A wrong config or target is the error of the channel's calls.
 func NewBuilder(config clientsdk.Config) resolver.Builder { return &builder{config} }
 

@@ -196,7 +196,7 @@ func createReaderToken(t *testing.T, admin clientsdk.Config) string {
 	defer client.Close()
 	var created wire.CreatedToken
 	retry(t, time.Minute, func() error {
-		created, err = client.CreateToken(t.Context(), wire.NewToken{Role: "reader"})
+		created, err = client.CreateToken(t.Context(), wire.NewToken{Role: "reader", Namespaces: []string{wire.All}})
 		return err
 	})
 	return created.Token
