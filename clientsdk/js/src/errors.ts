@@ -23,9 +23,9 @@ export class RollcallError extends Error {
 export class Failure extends Error {
   override name = 'Failure';
 
-  /** An exception as the reason gives only its type and place. */
+  /** An exception as the reason gives only its type and place, and becomes the cause. */
   constructor(reason?: unknown, options?: ErrorOptions) {
-    super(textOf(reason ?? ''), options);
+    super(textOf(reason ?? ''), options ?? (reason instanceof Error ? { cause: reason } : {}));
   }
 
   /** @internal */
