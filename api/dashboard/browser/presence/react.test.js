@@ -225,7 +225,7 @@ describe('React', { concurrency: 3 }, () => {
     await tab.page.evaluate('client.join("lobby").then((room) => { window.plain = room })');
     await eventually(async () => tab.page.clock.pauseAt(await tab.page.evaluate(() => Date.now() + 1000)));
     for (let count = 2; count <= 6; count++) {
-      await node.request('PUT', `/v1/leases/guest-${count}?ns=${backend.ns}`, { owner: `guest-${count}`, service: 'lobby', ttl_ms: 120_000 });
+      await node.request('PUT', `/v1/leases/tab-${count}?ns=${backend.ns}`, { owner: `guest-${count}`, service: 'lobby', ttl_ms: 120_000 });
       await eventually(async () => assert.equal(await tab.page.evaluate('plain.count'), count));
     }
     await tab.page.clock.resume();
