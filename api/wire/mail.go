@@ -39,6 +39,11 @@ type Message struct {
 	Owner      string          `json:"owner,omitempty"`   // the owner to whom it was sent, if any
 	Service    string          `json:"service,omitempty"` // the service to which it was sent, if any
 	Strict     bool            `json:"strict,omitempty"`  // see NewMessage.Strict
+	// Ordered says that a nack of this message holds back the later ones. A reader that nacks it
+	// must not handle the messages that it has fetched ahead, and reads them again instead.
+	Ordered bool `json:"ordered,omitempty"`
+	// Blocking says that the message has failed, and holds back the later ones.
+	Blocking bool `json:"blocking,omitempty"`
 	// ExpiresInMS is the time that the message had left when the node read it. It is 0 for a dead letter.
 	ExpiresInMS int64 `json:"expires_in_ms,omitempty"`
 }
@@ -83,6 +88,10 @@ type Nack struct {
 	IDs     []string `json:"ids"`
 	Attempt uint32   `json:"attempt,omitempty"`
 	Reason  string   `json:"reason,omitempty"` // see FitReason
+	// GiveUp makes dead letters of the messages at once.
+	GiveUp bool `json:"give_up,omitempty"`
+	// Unordered lets later messages pass these, unless they are strict. It suits a reader with several workers.
+	Unordered bool `json:"unordered,omitempty"`
 }
 
 // FitReason returns the text of an error in a form that Nack.Reason accepts: control
