@@ -82,6 +82,8 @@ const (
 	kindDeleteMessage
 	kindForgetOwner
 	kindCreateDeviceToken
+	kindNackWith
+	kindDiscard
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -116,8 +118,10 @@ func (r *reader) command() Command {
 		return new(Send).decode(r, kind)
 	case kindAck:
 		return new(Ack).decode(r, kind)
-	case kindNack:
+	case kindNack, kindNackWith:
 		return new(Nack).decode(r, kind)
+	case kindDiscard:
+		return new(Discard).decode(r, kind)
 	case kindRequeue:
 		return new(Requeue).decode(r, kind)
 	case kindSetRules:

@@ -29,7 +29,7 @@ type MessageState uint8
 // The states of a message. Acked and expired messages are tombstones: their bodies are gone.
 const (
 	MessagePending = MessageState(mail.MessagePending)
-	MessageDead    = MessageState(mail.MessageDead) // a dead letter, nacked too often
+	MessageDead    = MessageState(mail.MessageDead) // a dead letter
 	MessageAcked   = MessageState(mail.MessageAcked)
 	MessageExpired = MessageState(mail.MessageExpired)
 )
@@ -48,8 +48,12 @@ type Message struct {
 	Key      BodyKey
 	copyKey  BodyKey // of a copy, whose Key is that of its original: the key of its own records
 
-	Strict      bool   // see Send.Strict
-	ExpiresInMS uint64 // the time that it has left; set by Messages and TimelyMessages only
+	Strict bool // see Send.Strict
+
+	// Only lists of pending messages have these.
+	Blocking    bool   // it has failed, and holds back the later messages
+	Ordered     bool   // a nack would make it Blocking
+	ExpiresInMS uint64 // the time that it has left
 }
 
 // set copies a message field by field. A conversion of whole values makes pages a third slower.
@@ -57,6 +61,7 @@ func (m *Message) set(from *mail.Message) {
 	m.ID, m.Offset, m.State = MessageID(from.ID), from.Offset, MessageState(from.State)
 	m.Attempts, m.Size = from.Attempts, from.Size
 	m.Strict, m.ExpiresInMS = from.Strict, from.ExpiresInMS
+	m.Blocking, m.Ordered = from.Blocking, from.Ordered
 	m.Key = BodyKey(from.Key)
 	m.copyKey = BodyKey(from.CopyKey)
 }
@@ -65,6 +70,9 @@ func newMessage(from mail.Message) (m Message) {
 	m.set(&from)
 	return m
 }
+
+// IsBarrier reports whether readers see no later message while this one is pending.
+func (m *Message) IsBarrier() bool { return m.Strict || m.Blocking }
 
 // ReasonKey returns the key of the reason of the last nack. It is Key, except for the copies that a
 // Deliver makes.
@@ -127,7 +135,7 @@ func (s *State) LastOffset(ns, id string) uint64 { return s.mail.LastOffset(ns, 
 // Messages returns pending messages of a mailbox in the order of their offsets: those after
 // an offset, and before them the nacked ones up to that offset that are due again. Nacked
 // messages that are not due at now (cluster time) are left out, and so are the messages behind a strict
-// one.
+// or blocking one.
 func (s *State) Messages(ns, id string, after uint64, limit int, now uint64) MessagePage {
 	return s.messagePage(ns, id, mail.Query{After: after, Limit: limit, Now: now})
 }
@@ -210,8 +218,14 @@ func OwnerMailbox(owner string) string { return mail.OwnerMailbox(owner) }
 
 // WaitingMessages returns the messages after an offset that wait for an owner, oldest first. now is the
 // cluster time.
-func (s *State) WaitingMessages(ns, owner string, after uint64, limit int, now uint64) (list []Message) {
-	for _, m := range s.mail.WaitingMessages(ns, owner, after, limit, now) {
+func (s *State) WaitingMessages(ns, owner string, after uint64, limit int, now uint64) []Message {
+	return s.AllMessages(ns, OwnerMailbox(owner), after, limit, now)
+}
+
+// AllMessages returns the pending messages of a mailbox after an offset, also those that are held back or
+// await their retry. now is the cluster time.
+func (s *State) AllMessages(ns, id string, after uint64, limit int, now uint64) (list []Message) {
+	for _, m := range s.mail.AllMessages(ns, id, after, limit, now) {
 		list = append(list, newMessage(m))
 	}
 	return list

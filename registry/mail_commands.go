@@ -84,28 +84,6 @@ func (c *Send) apply(s *State) Result {
 	return newMailResult(s.mail.Send(&p, c.ID))
 }
 
-// Requeue moves a dead letter to the end of its mailbox, and counts its nacks from 0.
-type Requeue struct {
-	NS, ID  string
-	Message MessageID
-}
-
-func (*Requeue) rules() uint32  { return 0 }
-func (*Requeue) effect() effect { return growsState }
-func (c *Requeue) size() int    { return namedSize(c.NS, c.ID) }
-
-func (c *Requeue) encode(dst []byte) []byte {
-	return append(record.AppendString(record.AppendString(kindRequeue.append(dst), c.NS), c.ID), c.Message[:]...)
-}
-
-func (*Requeue) decode(r *reader, _ commandKind) Command {
-	return &Requeue{NS: r.Text(), ID: r.Text(), Message: r.messageID()}
-}
-
-func (c *Requeue) apply(s *State) Result {
-	return newMailResult(s.mail.Requeue(c.NS, c.ID, mail.MessageID(c.Message)))
-}
-
 // Ack ends messages: all up to an offset, or those in Messages. With an epoch it has an
 // effect only while that epoch holds the id.
 type Ack struct {
@@ -160,44 +138,6 @@ func (s *State) checkEpoch(ns, id string, epoch uint64) (Result, bool) {
 	r := s.unchangedResult(Ended)
 	r.Certificate = &c.Certificate
 	return r, true
-}
-
-// Nack gives messages back. Each is delivered again after a delay that doubles with
-// every nack, and nack number Retention.Mail.MaxAttempts makes it a dead letter.
-type Nack struct {
-	NS, ID   string
-	Epoch    uint64 // 0: do not check who holds the id
-	Messages []MessageID
-	// Attempt is the number of this nack, as its sender counts them. Only messages of
-	// which it is the next nack are changed, so that a repeated Nack has no effect. 0: all.
-	Attempt uint32
-	Reason  string
-}
-
-func (*Nack) rules() uint32  { return 0 }
-func (*Nack) effect() effect { return changesRecords }
-func (c *Nack) size() int {
-	return namedSize(c.NS, c.ID) + len(MessageID{})*len(c.Messages) + len(c.Reason)
-}
-
-func (c *Nack) encode(dst []byte) []byte {
-	dst = binary.AppendUvarint(record.AppendString(record.AppendString(kindNack.append(dst), c.NS), c.ID), c.Epoch)
-	dst = appendMessageIDs(dst, c.Messages)
-	return record.AppendString(binary.AppendUvarint(dst, uint64(c.Attempt)), c.Reason)
-}
-
-func (*Nack) decode(r *reader, _ commandKind) Command {
-	return &Nack{
-		NS: r.Text(), ID: r.Text(), Epoch: r.Uvarint(), Messages: r.messageIDs(),
-		Attempt: r.Uvarint32(), Reason: r.Text(),
-	}
-}
-
-func (c *Nack) apply(s *State) Result {
-	if r, refused := s.checkEpoch(c.NS, c.ID, c.Epoch); refused {
-		return r
-	}
-	return newMailResult(s.mail.Nack(c.NS, c.ID, fromMessageIDs(c.Messages), c.Attempt, c.Reason))
 }
 
 // Redeliver records that nacked messages were handed to a reader again, so that an Ack up to

@@ -1,6 +1,8 @@
 package registry
 
 import (
+	"slices"
+
 	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 )
@@ -32,6 +34,29 @@ func (v mailView) TicketOwner(slot uint32) (string, bool) {
 		return l.Ties().Owner, true
 	}
 	return "", false
+}
+
+func (v mailView) IsPersonal(slot uint32) bool { return v.state.leases.At(slot).IsPersonal() }
+
+func (v mailView) WasPersonal(ns, id string) bool {
+	ended := v.state.certificates.newest(ns, id)
+	return ended != nil && leases.IsPersonal(id, ended.details.Ties().Owner, ended.port)
+}
+
+// IsPerson goes by the devices of an owner, or else by its last sighting. It cannot use
+// Owner.IsDevice, which is no part of the replicated state.
+func (v mailView) IsPerson(ns, owner string) bool {
+	o := v.state.owners.Find(ns, owner)
+	if len(o.Devices) == 0 {
+		return o.WasSeenAsPerson()
+	}
+
+	isProgram := func(slot uint32) bool { return !v.IsPersonal(slot) }
+	return !slices.ContainsFunc(v.AppendDevices(nil, ns, owner), isProgram)
+}
+
+func (v mailView) IsRoom(ns, service, sender string) bool {
+	return v.state.audienceOf(ns, service, sender) != withoutTickets
 }
 
 func (v mailView) AppendDevices(slots []uint32, ns, owner string) []uint32 {

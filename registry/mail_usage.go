@@ -46,6 +46,7 @@ type MailTotals struct {
 	Pending, Dead int
 	Bytes         uint64 // what counts against LimitBytes
 	LimitBytes    uint64 // MailLimits.TotalBytes
+	Expired       uint64 // messages whose TTL ran out before their ack, since ReliableMailRules
 }
 
 // MailTotals returns the totals of all mailboxes, in constant time.

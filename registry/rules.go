@@ -74,6 +74,8 @@ const (
 
 	DeviceTokenRules = 7 // Token.SendTo, and the role of devices, which an earlier release does not know
 	RoomRules        = 7 // a room and a service of the same name share neither messages nor meta; see rooms.go
+
+	ReliableMailRules = 7 // the mail of programs and devices is retried, ordered and kept; Discard, Nack.GiveUp and Nack.Unordered
 )
 
 // topicLevels passes the table to the packages under internal, which cannot import this package.
@@ -83,6 +85,7 @@ var topicLevels = core.Levels{
 	MailGaps:    mailGapRules,
 	Senders:     SenderRules,
 	Misses:      missRules,
+	Reliable:    ReliableMailRules,
 	Tokens:      TokenRules,
 	Namespaces:  NamespaceRules,
 	TicketKeys:  TicketRules,

@@ -59,13 +59,13 @@ type Retention struct {
 // MailLimits limits mailboxes and how long ended messages are remembered. Ages are in
 // cluster time. A field that is 0 takes the default.
 type MailLimits struct {
-	Messages    uint32 // pending messages of one mailbox; 10,000
+	Messages    uint32 // pending messages of one mailbox, with the dead letters of a program; 10,000
 	Bytes       uint64 // bodies of these messages; 16 MiB
 	TotalBytes  uint64 // bodies of all mailboxes, with dead letters; 4 GiB
-	MaxAttempts uint32 // nacks until a message is a dead letter; 5
+	MaxAttempts uint32 // nacks until a message is a dead letter; 5 for people and rooms, and otherwise no limit
 	Tombstones  uint32 // tombstones of one mailbox; 10,000
 	TombstoneMS uint64 // age of a tombstone; 24 h
-	Dead        uint32 // dead letters of one mailbox; 1,000. Older ones expire
+	Dead        uint32 // dead letters of people and rooms in one mailbox; 1,000. Older ones expire
 	DeadMS      uint64 // age of a dead letter; 7 days
 	Idle        uint32 // empty mailboxes whose next offset is remembered; 100,000
 }

@@ -134,6 +134,12 @@ func (s *Service) NackMessages(ctx context.Context, ns, id string, fence uint64,
 	if err := f.Done(); err != nil {
 		return wire.Nacked{}, err
 	}
+
+	// Below that level every nack is unordered, and the fifth gives up. A refusal would make the reader repeat it for ever.
+	if s.rulesLevel() < registry.ReliableMailRules {
+		c.GiveUp, c.Unordered = false, false
+	}
+
 	c.NS, c.ID, c.Epoch = ns, id, cmp.Or(c.Epoch, fence)
 	result, err := s.CommitFor(ctx, &c, ns, id, c.Epoch)
 	if err != nil {
@@ -205,7 +211,7 @@ func (s *Service) ReadMessage(box registry.Identity, m *registry.Message) (wire.
 		return wire.Message{}, false, fmt.Errorf("decode the body of message %s: %w", render.UUID(m.ID), err)
 	}
 	shown := render.Message(m, &body)
-	if m.Attempts > 0 {
+	if m.Attempts > 0 || m.State == registry.MessageDead {
 		if shown.Reason, err = s.nackReason(m); err != nil {
 			return wire.Message{}, false, err
 		}

@@ -15,7 +15,7 @@ import (
 // Message takes the members of a wire.NewMessage. Its body, of at most so many bytes,
 // is compact JSON or the bytes that were sent as Base64.
 func (f *Members) Message(most int) registry.Send {
-	c := registry.Send{TTL: uint64(wire.MessageTTL.Milliseconds())}
+	c := registry.Send{TTL: registry.DefaultMessageTTL}
 	if text, ok := f.Text("id", IsUUID); ok {
 		c.Message, _ = ParseUUID(text)
 	} else {
@@ -122,6 +122,8 @@ func (f *Members) Nack() registry.Nack {
 	f.Require("ids", ok)
 	attempt, _ := f.integer("attempt", 1, 1<<32-1)
 	c.Attempt = uint32(attempt)
+	c.GiveUp = f.flag("give_up")
+	c.Unordered = f.flag("unordered")
 	reason, _ := f.TakeKind("reason", codec.Text)
 	c.Reason = wire.FitReason(reason.Text) // never refused: the message would be lost to its reader
 	return c

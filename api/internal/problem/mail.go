@@ -18,7 +18,7 @@ func OfDelivery(result *registry.Result, c *registry.Deliver, ownerLimit uint64)
 		}
 		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf(
 			"too much mail is pending for owner %q in namespace %q (%d messages at most, --mailbox-messages, --mailbox-bytes), or in the cluster (--mail-bytes): "+
-				"retry when a device has acknowledged some", c.Owner, c.NS, registry.MaxWaiting))
+				"retry when a device has acknowledged some. Dead letters count too: see rollcall mailbox dead", c.Owner, c.NS, registry.MaxWaiting))
 	case registry.SenderFull:
 		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf(
 			"the messages from %s have used their share, 1/%d, of the mail that may be pending for owner %q: retry when a device has acknowledged some",

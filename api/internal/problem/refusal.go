@@ -60,7 +60,9 @@ func (r *Refusal) Err() error {
 	case registry.NoMessage:
 		return NoMessage(r.NS, r.ID)
 	case registry.MailboxFull:
-		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf("the mailbox of %q in namespace %q, or this cluster's mail storage, is full (--mailbox-messages, --mailbox-bytes, --mail-bytes)", r.ID, r.NS))
+		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf(
+			"the mailbox of %q in namespace %q, or this cluster's mail storage, is full (--mailbox-messages, --mailbox-bytes, --mail-bytes): "+
+				"retry when its reader has caught up. Dead letters count too: see rollcall mailbox dead", r.ID, r.NS))
 	case registry.OverQuota:
 		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
 			"the lease quota of namespace %q is full: end leases, or raise --namespace-leases", r.NS))

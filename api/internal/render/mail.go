@@ -57,6 +57,8 @@ func Message(m *registry.Message, body *registry.Body) wire.Message {
 		Owner:      body.Owner,
 		Service:    body.Service,
 		Strict:     m.Strict,
+		Ordered:    m.Ordered,
+		Blocking:   m.Blocking,
 
 		ExpiresInMS: int64(m.ExpiresInMS),
 	}
@@ -88,6 +90,8 @@ type cborMessage struct {
 	Owner      string          `json:"owner,omitempty"`
 	Service    string          `json:"service,omitempty"`
 	Strict     bool            `json:"strict,omitempty"`
+	Ordered    bool            `json:"ordered,omitempty"`
+	Blocking   bool            `json:"blocking,omitempty"`
 
 	ExpiresInMS int64 `json:"expires_in_ms,omitempty"`
 }
@@ -96,7 +100,7 @@ func messageInCBOR(m *wire.Message) (cborMessage, error) {
 	c := cborMessage{
 		ID: m.ID, Offset: m.Offset, From: m.From, BodyB64: m.BodyB64,
 		EnqueuedAt: m.EnqueuedAt, Attempts: m.Attempts, Reason: m.Reason, Owner: m.Owner, Service: m.Service,
-		Strict: m.Strict, ExpiresInMS: m.ExpiresInMS,
+		Strict: m.Strict, Ordered: m.Ordered, Blocking: m.Blocking, ExpiresInMS: m.ExpiresInMS,
 	}
 	if m.Body == nil {
 		return c, nil

@@ -117,7 +117,7 @@ type mailQuery struct {
 	restarted bool // after was an offset that this mailbox never had, and is 0 instead
 }
 
-// GetDeadLetters lists the messages that were given back too often.
+// GetDeadLetters lists the messages that were given up.
 func (s *Mail) GetDeadLetters(_ context.Context, r *exchange.Request) (exchange.Response, error) {
 	p, after, err := beginNumberedPage(s.Service, r, params.ListKey("dead").With(r.NS, r.ID))
 	if err != nil {
@@ -156,8 +156,8 @@ func (s *Mail) awaitMail(ctx context.Context, r *exchange.Request, q *mailQuery)
 		page = s.readMail(ctx, r, q)
 		return len(page.Messages) > 0, page.DueMS
 	})
-	// A replica that lags may show a strict message whose successors were handled already.
-	if n := len(page.Messages); err == nil && n > 0 && page.Messages[n-1].Strict {
+	// A replica that lags may show a strict or blocking message whose successors were handled already.
+	if n := len(page.Messages); err == nil && n > 0 && page.Messages[n-1].IsBarrier() {
 		err = s.AwaitConsistency(ctx, backend.Linearizable)
 		page, _ = s.viewMail(r, q)
 	}

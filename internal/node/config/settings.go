@@ -84,13 +84,14 @@ func (c *Config) Settings() []Setting {
 
 		// Mail.
 		row("max-message", &mail.MaxMessage, wire.MaxMessage, "maximum size of a message body, in bytes", bytesBetween(1, 1<<20)).as(FormSize),
-		row("mailbox-messages", &mail.Messages, int(kept.Mail.Messages), "capacity of a mailbox, in pending messages", between(1, 10_000_000)),
-		row("mailbox-bytes", &mail.Bytes, int64(kept.Mail.Bytes), "capacity of a mailbox, in bytes of pending messages").as(FormSize),
+		row("mailbox-messages", &mail.Messages, int(kept.Mail.Messages), "capacity of a mailbox, in pending messages and dead letters", between(1, 10_000_000)),
+		row("mailbox-bytes", &mail.Bytes, int64(kept.Mail.Bytes), "capacity of a mailbox, in bytes of pending messages and dead letters").as(FormSize),
 		row("mail-bytes", &mail.TotalBytes, int64(kept.Mail.TotalBytes), "capacity of all mailboxes together, in bytes").as(FormSize),
-		row("max-attempts", &mail.MaxAttempts, int(kept.Mail.MaxAttempts), "number of nacks after which a message becomes a dead letter", between(1, 1000)),
+		row("max-attempts", &mail.MaxAttempts, 0,
+			"number of nacks after which a message becomes a dead letter; 0 retries it until its TTL is over, and gives the mail of people and rooms 5 attempts", between(0, 1000)),
 		row("tombstone-age", &mail.TombstoneAge, ms(kept.Mail.TombstoneMS), "how long to remember the id of a finished message, so that sending it again has no effect", atLeast(time.Minute)),
 		row("tombstone-max", &mail.Tombstones, int(kept.Mail.Tombstones), "maximum number of finished message ids that each mailbox remembers", between(1, 10_000_000)),
-		row("dead-letter-max", &mail.Dead, int(kept.Mail.Dead), "maximum number of dead letters per mailbox; the oldest are dropped", between(1, 10_000_000)),
+		row("dead-letter-max", &mail.Dead, int(kept.Mail.Dead), "maximum number of dead letters of people and rooms per mailbox; the oldest are dropped", between(1, 10_000_000)),
 		row("dead-letter-age", &mail.DeadAge, ms(kept.Mail.DeadMS), "how long to keep dead letters", atLeast(time.Minute)),
 
 		// Security.

@@ -40,6 +40,7 @@ type Faults struct {
 	DuplicateSendAgain bool // the same message id again is another message
 	OffsetReused       bool // when the last message is acknowledged, its offset is free
 	NackKills          bool // a message becomes a dead letter one nack too early
+	FailurePassed      bool // later messages pass a failed one
 	BackoffForgotten   bool // a nacked message comes again at once
 	ExpireEarly        bool // messages expire five seconds early
 	TombstonesDropped  bool // an ended message leaves no tombstone

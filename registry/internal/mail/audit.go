@@ -14,7 +14,9 @@ import (
 
 // Audit recounts everything that a store keeps up to date, and returns an error if an invariant is
 // broken.
-func Audit(s *Store) error { return errors.Join(auditMessages(s), auditSharing(s), auditSenders(s)) }
+func Audit(s *Store) error {
+	return errors.Join(auditMessages(s), auditSharing(s), auditSenders(s), auditTroubles(s))
+}
 
 // AuditRecords calls check with every pending message and dead letter, stale copies included, and with
 // whether its last nack had a reason. It returns the errors of check.
@@ -97,8 +99,8 @@ func auditMailbox(s *Store, b *mailbox, n uint32) error {
 		return fmt.Errorf("%d and %d bytes, counted %d and %d", r.bodyBytes(b.pending), r.bodyBytes(b.dead), b.bytes, b.deadBytes)
 	}
 	nacked := slices.DeleteFunc(slices.Clone(b.pending), func(slot uint32) bool { return r.at(slot).attempts == 0 })
-	if want := slices.DeleteFunc(slices.Clone(b.pending), func(slot uint32) bool { return r.at(slot).marks&strict == 0 }); !slices.Equal(want, b.strict) {
-		return fmt.Errorf("strict %v, listed %v", want, b.strict)
+	if want := slices.DeleteFunc(slices.Clone(b.pending), func(slot uint32) bool { return !r.at(slot).isBarrier() }); !slices.Equal(want, b.barriers) {
+		return fmt.Errorf("barriers %v, listed %v", want, b.barriers)
 	}
 	var tombs, lost int
 	for at := b.oldest; at != 0; at = r.at(at - 1).place {
@@ -126,6 +128,7 @@ func auditMailbox(s *Store, b *mailbox, n uint32) error {
 func auditSharing(s *Store) error {
 	r := &s.mailroom
 	shares, waiting, copies := make(map[BodyKey]share), make(map[string]int), make(map[uint32]uint32)
+	bound := make(map[uint32]bool) // the mailbox has a copy that ends with its lease
 	var sources, receipts, behind int
 	r.each(func(slot uint32, m *message) {
 		h := shares[r.contentKey(slot)]
@@ -133,6 +136,8 @@ func auditSharing(s *Store) error {
 		case m.marks&copied != 0:
 			sources++
 			copies[m.box]++
+			isLost := r.isForService(slot) && m.offset <= r.boxes[m.box].heldUpTo // its owner's mailbox may be forgotten
+			bound[m.box] = bound[m.box] || !r.outlivesLease(slot) && !isLost
 		case m.marks&original == 0:
 			return
 		case m.state != MessagePending:
@@ -154,7 +159,7 @@ func auditSharing(s *Store) error {
 			continue
 		}
 		_, alive := s.leases.Find(b.NS, b.ID)
-		if b.copies != copies[b.local] || b.copies > 0 && !alive && !b.behind || b.isEmpty() != r.idle.Has(b.local) {
+		if b.copies != copies[b.local] || bound[b.local] && !alive && !b.behind || b.isEmpty() != r.idle.Has(b.local) {
 			return fmt.Errorf("mailbox with %d copies and a lease (%v): %+v", copies[b.local], alive, b)
 		}
 		if b.behind {
@@ -165,6 +170,38 @@ func auditSharing(s *Store) error {
 		return fmt.Errorf("%d mailboxes are behind, %d are queued", behind, r.behind.Len())
 	}
 	return r.behind.Audit()
+}
+
+// auditTroubles recounts the retained messages, and the mailboxes with unread mail.
+func auditTroubles(s *Store) (err error) {
+	all, withUnread := 0, 0
+	s.each(func(slot uint32, m *message) {
+		if _, timed := s.failedAt[slot]; timed != (m.marks&retained != 0) || !m.isWellFormed() {
+			err = fmt.Errorf("message %+v has a time of failure: %v", m, timed)
+		}
+		if m.marks&retained != 0 {
+			all++
+		}
+	})
+
+	for _, b := range s.boxes {
+		if b == nil {
+			continue
+		}
+		if b.unread != nil {
+			withUnread++
+		}
+
+		dead := slices.DeleteFunc(slices.Clone(b.dead), func(slot uint32) bool { return s.at(slot).marks&retained == 0 })
+		if len(dead) != int(b.retainedDead) || s.bodyBytes(dead) != b.retainedBytes {
+			return fmt.Errorf("mailbox %+v has the retained dead letters %v", b, dead)
+		}
+	}
+
+	if all != len(s.failedAt) || withUnread != s.withUnread {
+		return fmt.Errorf("%d retained messages and %d mailboxes with unread mail, counted %d and %d", all, withUnread, len(s.failedAt), s.withUnread)
+	}
+	return err
 }
 
 // auditSenders recounts the accounts.
@@ -184,10 +221,10 @@ func auditSenders(s *Store) error {
 		v := want[name]
 		v.messages++
 		v.bytes += m.charge()
-		if m.marks&copied == 0 {
-			v.kept += m.charge()
-		} else {
+		if m.isDroppable() {
 			v.copies++
+		} else {
+			v.kept += m.charge()
 		}
 		if m.marks&attributed != 0 {
 			v.queued++

@@ -22,6 +22,7 @@ func (s *Store) Delete(ns, id, owner, sender string) Result {
 		for _, slot := range devices {
 			s.emptyMailbox(s.mailboxOf(slot), &done)
 		}
+		s.dropKeptCopies(s.offlineDevice(ns, owner), &done)
 	case sender != "":
 		s.emptyAccount(s.senders.find(ns, sender), &done)
 	}
@@ -58,9 +59,8 @@ func (s *Store) Cancel(ns, owner string, id MessageID) Result {
 		s.dropMessage(slot)
 		done.Message.State, done.Acked = MessageExpired, 1
 	}
-	for _, device := range s.leases.AppendDevices(nil, ns, owner) {
+	for _, b := range s.deviceMailboxes(ns, owner) {
 		s.entry.scanned++
-		b := s.mailboxOf(device)
 		if b == nil {
 			continue
 		}
@@ -81,12 +81,27 @@ func (s *Store) emptyMailbox(b *mailbox, done *Result) {
 	if b == nil {
 		return
 	}
-	for _, list := range []sequence{b.pending, b.dead} {
-		n := min(len(list), MaxDeleted-done.Acked)
-		done.Acked, done.Pending = done.Acked+n, done.Pending+len(list)-n
-		for _, slot := range slices.Clone(list[:n]) {
-			s.dropMessage(slot)
-		}
+	s.dropMessages(slices.Concat(b.pending, b.dead), done)
+}
+
+// dropKeptCopies is emptyMailbox for the copies that an offline device has kept.
+func (s *Store) dropKeptCopies(b *mailbox, done *Result) {
+	if b == nil {
+		return
+	}
+
+	isDirect := func(slot uint32) bool { return s.at(slot).marks&copied == 0 }
+	s.dropMessages(slices.DeleteFunc(slices.Concat(b.pending, b.dead), isDirect), done)
+}
+
+// dropMessages drops messages until done has MaxDeleted, and counts the rest as pending.
+func (s *Store) dropMessages(slots []uint32, done *Result) {
+	n := min(len(slots), MaxDeleted-done.Acked)
+	done.Acked += n
+	done.Pending += len(slots) - n
+
+	for _, slot := range slots[:n] {
+		s.dropMessage(slot)
 	}
 }
 

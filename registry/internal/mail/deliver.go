@@ -129,7 +129,7 @@ func (c *multicast) recipients(s *Store, home *mailbox) ([]uint32, Code) {
 	}
 	devices := s.leases.AppendDevices(nil, c.NS, c.Owner)
 	for _, slot := range devices {
-		if s.lacksStrict(s.mailboxOf(slot), home) {
+		if s.lacksEarlier(slot, home) {
 			s.Welcome(*s.leases.Link(slot), c.NS, s.leases.ID(slot), c.Owner)
 		}
 		// The message must not overtake those that a new device is still to get.
@@ -150,21 +150,51 @@ func (c *multicast) checkWaiting(s *Store, home *mailbox) Code {
 	if !limits.admit(home, size) {
 		return MailboxFull
 	}
-	sender := c.sender()
-	if home == nil || sender == 0 {
-		return OK
-	}
-	var count uint32
-	for _, slot := range home.pending {
-		if s.receipts[slot].sender == sender {
-			count++
-			size += uint64(s.at(slot).size)
+
+	used := c.waitingFromSender(s, home)
+	for _, b := range s.devicesWithDeadLetters(c.NS, c.Owner) {
+		if !s.limits.admit(b, size) { // the device cannot make space by reading
+			return MailboxFull
 		}
+		used = append(used, c.deadFromTicket(s, b)...)
 	}
-	if count > 0 && (count >= limits.Messages/SenderShare || size > limits.Bytes/SenderShare) {
+
+	size += s.bodyBytes(used)
+	if len(used) > 0 && (len(used) >= int(limits.Messages/SenderShare) || size > limits.Bytes/SenderShare) {
 		return SenderFull
 	}
 	return OK
+}
+
+// waitingFromSender returns the messages with the same Body.From in an owner's mailbox, which may be nil.
+func (c *multicast) waitingFromSender(s *Store, home *mailbox) (slots []uint32) {
+	sender := c.sender()
+	if home == nil || sender == 0 {
+		return nil
+	}
+
+	for _, slot := range home.pending {
+		if s.receipts[slot].sender == sender {
+			slots = append(slots, slot)
+		}
+	}
+	return slots
+}
+
+// deadFromTicket returns the sender's retained dead letters in a mailbox, if the sender has a ticket.
+// They count for its share, or else one visitor could fill the mailbox with bad messages.
+func (c *multicast) deadFromTicket(s *Store, b *mailbox) (slots []uint32) {
+	a := s.senders.find(c.NS, c.Sender)
+	if a == nil || !a.isTicket() {
+		return nil
+	}
+
+	for _, slot := range b.dead {
+		if s.at(slot).marks&retained != 0 && s.senders.of(slot) == a {
+			slots = append(slots, slot)
+		}
+	}
+	return slots
 }
 
 // sortOut returns the leases that get a copy. It leaves out those whose mailboxes are full or know
@@ -176,7 +206,7 @@ func (c *multicast) sortOut(s *Store, home *mailbox, leases []uint32) (open []ui
 		switch b := s.mailboxOf(slot); {
 		case s.knows(b, c.Message):
 			done.Recipients++
-		case !s.lacksStrict(b, home) && s.limits.admit(b, uint64(len(c.Body.Data))) && backlogs.admit(slot, len(c.Body.Data)):
+		case !s.lacksEarlier(slot, home) && s.limits.admit(b, uint64(len(c.Body.Data))) && backlogs.admit(slot, len(c.Body.Data)):
 			done.Recipients++
 			open = append(open, slot)
 		default:
@@ -204,5 +234,6 @@ func (c *multicast) addOriginal(s *Store) uint32 {
 		p.Body.Service = c.Service
 	}
 	home := s.prepareMailbox(c.NS, c.home(), s.mailbox(c.NS, c.home()))
-	return s.addMessage(home, &p, original)
+	toRoom := c.Owner == "" && s.leases.IsRoom(c.NS, c.Service, c.Sender)
+	return s.addMessage(home, &p, original|s.personalMarks(toRoom))
 }

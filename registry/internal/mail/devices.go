@@ -23,6 +23,9 @@ const catchUpHeadroom = 2
 // caller may be between a change and its event.
 func (s *Store) AbandonCopies(link Link) {
 	if b := s.linked(link); b != nil && b.copies > 0 && !(core.Planted && s.core.Faults.CopiesInherited) {
+		if s.isBlocked(b) {
+			s.holdUpTo(b, b.last)
+		}
 		s.fallBehind(b, b.last)
 	}
 }
@@ -45,8 +48,8 @@ func (s *Store) topUp(b *mailbox) {
 	if s.WaitingIn(b.NS) == 0 {
 		return
 	}
-	_, owner := s.deviceOf(b)
-	if home := s.mailbox(b.NS, ownerMailbox+owner); home != nil && (int(b.copies) < len(home.pending) || s.lacksStrict(b, home)) {
+	device, owner := s.deviceOf(b)
+	if home := s.mailbox(b.NS, ownerMailbox+owner); home != nil && (int(b.copies) < len(home.pending) || s.lacksEarlier(device, home)) {
 		s.fallBehind(b, 0)
 		s.tryCatchUp(b)
 	}
@@ -76,7 +79,52 @@ func (s *Store) fallBehind(b *mailbox, stale uint64) {
 // isStale reports whether a message is a copy for an earlier lease of its mailbox's id.
 func (r *mailroom) isStale(slot uint32) bool {
 	m := r.at(slot)
-	return m.marks&copied != 0 && m.offset <= r.boxes[m.box].stale
+	return m.marks&copied != 0 && m.offset <= r.boxes[m.box].stale && !r.outlivesLease(slot)
+}
+
+// outlivesLease reports whether a copy stays in its mailbox when the lease ends. A retained dead letter
+// does, since its original is gone. A device also keeps its failed messages and those behind them, so
+// that a restart neither resets their attempts nor changes their order.
+func (r *mailroom) outlivesLease(slot uint32) bool {
+	m := r.at(slot)
+	if m.marks&retained != 0 && (m.state == MessageDead || m.marks&moved != 0) {
+		return true
+	}
+
+	b := r.boxes[m.box]
+	return m.offset <= b.heldUpTo && r.ownerOfCopy(slot) == b.ID
+}
+
+// offlineDevice returns the mailbox that has the name of an owner, if it has copies although no device
+// of that owner has the id. Otherwise it returns nil.
+func (s *Store) offlineDevice(ns, owner string) *mailbox {
+	b := s.mailbox(ns, owner)
+	if b == nil || b.copies == 0 || s.core.Rules < s.core.Needs.Reliable {
+		return nil
+	}
+	if _, holder := s.deviceOf(b); holder == owner {
+		return nil
+	}
+	return b
+}
+
+// deviceMailboxes returns the mailboxes that may have copies of an owner's messages. Some may be nil.
+func (s *Store) deviceMailboxes(ns, owner string) (boxes []*mailbox) {
+	for _, device := range s.leases.AppendDevices(nil, ns, owner) {
+		boxes = append(boxes, s.mailboxOf(device))
+	}
+	if b := s.offlineDevice(ns, owner); b != nil {
+		boxes = append(boxes, b)
+	}
+	return boxes
+}
+
+// devicesWithDeadLetters returns those of deviceMailboxes that have retained dead letters.
+func (s *Store) devicesWithDeadLetters(ns, owner string) []*mailbox {
+	if len(s.failedAt) == 0 {
+		return nil
+	}
+	return slices.DeleteFunc(s.deviceMailboxes(ns, owner), func(b *mailbox) bool { return b == nil || b.retainedDead == 0 })
 }
 
 // currentMailbox returns the mailbox of an id after it has caught up, or nil.

@@ -52,7 +52,12 @@ func (r *mailroom) digest(slot uint32) uint64 {
 	h = digest.Mix(h, r.boxes[m.box].number)
 	h = digest.Mix(digest.Mix(h, m.offset), r.firstOffset(slot))
 	h = r.digestSender(r.digestSharing(digest.Mix(digest.Mix(h, m.until), m.due), slot), slot)
-	return digest.Mix(digest.Mix(h, uint64(m.ttl)<<32|uint64(m.size)), uint64(m.marks&strict)<<40|uint64(m.attempts)<<8|uint64(m.state))
+	if m.marks&retained != 0 {
+		h = digest.Mix(h, r.failedAt[slot])
+	}
+
+	marks := m.marks & (strict | personal | retained | blocking)
+	return digest.Mix(digest.Mix(h, uint64(m.ttl)<<32|uint64(m.size)), uint64(marks)<<40|uint64(m.attempts)<<8|uint64(m.state))
 }
 
 // digest hashes the fields of a mailbox itself, without its messages.
@@ -64,6 +69,12 @@ func (b *mailbox) digest() uint64 {
 	}
 	if b.behind {
 		h = digest.Mix(h, b.stale)
+	}
+	if b.heldUpTo != 0 {
+		h = digest.Mix(h, b.heldUpTo)
+	}
+	if b.unread != nil {
+		h = b.unread.mix(h)
 	}
 	return digest.Mix(digest.Mix(h, b.forgotten.From), b.forgotten.To)
 }

@@ -17,16 +17,37 @@ func appendMailboxKey(dst []byte, name Identity) []byte {
 	return append(record.AppendString(dst, name.NS), name.ID...)
 }
 
+// Bits of the record of a mailbox.
+const (
+	mailboxBehind = 1 << iota
+	mailboxHeld   // heldUpTo follows
+	mailboxUnread // unread follows
+	mailboxAll    = 1<<iota - 1
+)
+
+// appendRecord leaves out the end of the record as far as it has nothing to say. A record that ends
+// with stale is that of a mailbox that is behind.
 func (b *mailbox) appendRecord(dst []byte) []byte {
 	dst = append(dst, record.Version)
 	dst = record.AppendUvarints(dst, b.number, b.last, b.revision, b.forgotten.From, b.forgotten.To)
-	if b.behind || len(b.misses) > 0 {
+
+	flags := record.Bit(b.heldUpTo != 0, mailboxHeld) | record.Bit(b.unread != nil, mailboxUnread)
+	hasFlags := flags != 0 || len(b.misses) > 0
+	if b.behind || hasFlags {
 		dst = binary.AppendUvarint(dst, b.stale)
 	}
-	if len(b.misses) > 0 {
-		dst = appendMisses(append(dst, record.Bit(b.behind, 1)), b.misses)
+	if !hasFlags {
+		return dst
 	}
-	return dst
+
+	dst = append(dst, flags|record.Bit(b.behind, mailboxBehind))
+	if b.heldUpTo != 0 {
+		dst = binary.AppendUvarint(dst, b.heldUpTo)
+	}
+	if b.unread != nil {
+		dst = b.unread.append(dst)
+	}
+	return appendMisses(dst, b.misses)
 }
 
 func readMailbox(r *record.Reader) mailbox {
@@ -37,63 +58,82 @@ func readMailbox(r *record.Reader) mailbox {
 	if r.Len() > 0 {
 		b.behind, b.stale = true, r.Uvarint()
 	}
-	if r.Len() > 0 {
-		b.behind = r.Flags(1) != 0
+	if r.Len() == 0 {
+		return b
+	}
+
+	flags := r.Flags(mailboxAll)
+	b.behind = flags&mailboxBehind != 0
+	if flags&mailboxHeld != 0 {
+		b.heldUpTo = r.Uvarint()
+	}
+	if flags&mailboxUnread != 0 {
+		b.unread = readUnreadMail(r)
+	}
+
+	needsMisses := b.heldUpTo == 0 && b.unread == nil
+	if needsMisses || r.Len() > 0 {
 		b.misses = readMisses(r)
 	}
 	return b
 }
 
-// Bits of the record of a message.
-const (
-	recordReasoned = 1 << iota
-	recordCopied
-	recordOriginal
-	recordAttributed
-	recordStrict
-	recordAll = 1<<iota - 1
-)
+// recordMarks has the mark for each bit of the record of a message, from the lowest.
+var recordMarks = [8]mark{reasoned, copied, original, attributed, strict, personal, retained, blocking}
+
+func (m mark) encode() (flags byte) {
+	for bit, each := range &recordMarks {
+		flags |= record.Bit(m&each != 0, 1<<bit)
+	}
+	return flags
+}
+
+func decodeMarks(flags byte) (m mark) {
+	for bit, each := range &recordMarks {
+		if flags&(1<<bit) != 0 {
+			m |= each
+		}
+	}
+	return m
+}
 
 // appendRecord appends the record of a message, without the mailbox and the first offset,
 // which are in its key.
 func (r *mailroom) appendRecord(dst []byte, slot uint32) []byte {
 	m := r.at(slot)
 	dst = append(append(dst, record.Version), m.id[:]...)
-	dst = append(dst, byte(m.state), record.Bit(m.marks&reasoned != 0, recordReasoned)|
-		record.Bit(m.marks&copied != 0, recordCopied)|record.Bit(m.marks&original != 0, recordOriginal)|
-		record.Bit(m.marks&attributed != 0, recordAttributed)|record.Bit(m.marks&strict != 0, recordStrict))
+	dst = append(dst, byte(m.state), m.marks.encode())
 	dst = record.AppendUvarints(dst, m.offset, m.until, m.due, uint64(m.ttl), uint64(m.size), uint64(m.attempts))
+	if m.marks&retained != 0 {
+		dst = binary.AppendUvarint(dst, r.failedAt[slot])
+	}
 	return r.appendSender(r.appendSharing(dst, slot), slot)
 }
 
+// readMessage reads the part of the record that is kept in the message itself.
 func readMessage(r *record.Reader) message {
-	m := message{id: read16(r), state: MessageState(r.Byte()), marks: stored}
-	flags := r.Flags(recordAll)
-	if flags&recordReasoned != 0 {
-		m.marks |= reasoned
-	}
-	if flags&recordStrict != 0 {
-		m.marks |= strict
-	}
-	if flags&recordOriginal != 0 {
-		m.marks |= original
-	}
-	if flags&recordCopied != 0 {
-		if m.marks |= copied; m.marks&original != 0 || m.state > MessageDead {
-			r.Fail()
-		}
-	}
-	if flags&recordAttributed != 0 {
-		if m.marks |= attributed; m.state > MessageDead {
-			r.Fail()
-		}
-	}
+	m := message{id: read16(r), state: MessageState(r.Byte())}
+	m.marks = stored | decodeMarks(r.Byte())
 	m.offset, m.until, m.due = r.Uvarint(), r.Uvarint(), r.Uvarint()
 	m.ttl, m.size, m.attempts = r.Uvarint32(), r.Uvarint32(), r.Uvarint32()
-	if m.state < MessagePending || m.state > MessageExpired {
+
+	if !m.isWellFormed() {
 		r.Fail()
 	}
 	return m
+}
+
+// isWellFormed reports whether the state and the marks of a message fit together.
+func (m *message) isWellFormed() bool {
+	switch {
+	case m.marks&(copied|original) == copied|original:
+		return false
+	case m.marks&blocking != 0:
+		return m.state == MessagePending && m.marks&retained != 0
+	case m.marks&(copied|attributed|personal|retained) != 0:
+		return m.state == MessagePending || m.state == MessageDead
+	}
+	return m.state >= MessagePending && m.state <= MessageExpired
 }
 
 // read16 reads a MessageID or a BodyKey.

@@ -13,14 +13,12 @@ func (s *Store) unlistMessages(b *mailbox, slots ...uint32) {
 		return
 	}
 	if s.at(slots[0]).state == MessageDead {
-		s.removeFrom(&b.dead, slots...)
-		s.dead -= len(slots)
-		b.deadBytes -= s.bodyBytes(slots)
+		s.unlistDead(b, slots)
 		return
 	}
 	s.removeFrom(&b.pending, slots...)
 	b.bytes -= s.bodyBytes(slots)
-	s.unlistStrict(b, slots)
+	s.unlistBarriers(b, slots)
 	if len(b.nacked) > 0 {
 		fresh := func(slot uint32) bool { return s.at(slot).attempts == 0 }
 		s.removeFrom(&b.nacked, slices.DeleteFunc(slices.Clone(slots), fresh)...)
@@ -67,6 +65,7 @@ func (s *Store) releaseMessage(b *mailbox, slot uint32) {
 	s.deadlines.Remove(slot)
 	s.forgetReason(slot)
 	s.uncharge(slot)
+	s.releaseMarks(slot)
 	s.releaseBody(slot)
 	s.uncountBody(slot)
 	s.recordOccupied(b)
@@ -101,6 +100,9 @@ func (s *Store) forgetTombstone(b *mailbox) {
 	if m.state == MessageExpired {
 		s.removeFrom(&b.lost, slot)
 		s.widenGap(b, m.offset)
+	}
+	if b.unread != nil && !b.unread.isRecent(s.core.ClusterMS) {
+		s.setUnread(b, nil)
 	}
 	s.unqueueTombstone(b)
 	s.forgetMessage(b, slot)
@@ -172,8 +174,34 @@ func (s *Store) expireMail() {
 		if !some || s.at(slot).until > now {
 			return
 		}
-		s.expireMessage(slot)
+		s.endOverdue(slot)
 	}
+}
+
+// endOverdue ends a message or a dead letter whose time is over, or makes a dead letter of the message.
+func (s *Store) endOverdue(slot uint32) {
+	if s.at(slot).state == MessageDead || s.core.Rules < s.core.Needs.Reliable {
+		s.expireMessage(slot)
+		return
+	}
+
+	if s.diesAtExpiry(slot) {
+		s.expired++
+		s.killOverdue(slot)
+		return
+	}
+
+	if !s.hasSiblings(slot) {
+		s.expired++
+		s.noteUnread(slot)
+	}
+	s.expireMessage(slot)
+}
+
+// hasSiblings reports whether a message to an owner exists elsewhere too, as its original or as a copy.
+// They expire together, and only the last one counts.
+func (r *mailroom) hasSiblings(slot uint32) bool {
+	return !r.isForService(slot) && r.shares[r.contentKey(slot)].refs > 1
 }
 
 func (s *Store) forgetTombstones() (forgotten int) {

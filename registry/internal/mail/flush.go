@@ -194,5 +194,10 @@ func (s *Store) Unflushed(kind record.Kind, key []byte) (value []byte, known boo
 // FlushSize returns about how many bytes Flush would write.
 func (s *Store) FlushSize() int { return s.unflushed.bytes }
 
-// AppendMeta appends nothing: the limits are stored with the registry's retention.
-func (*Store) AppendMeta(dst []byte) []byte { return dst }
+// AppendMeta appends the count of expired messages. The limits are stored with the registry's retention.
+func (s *Store) AppendMeta(dst []byte) []byte {
+	if s.core.Rules < s.core.Needs.Reliable {
+		return dst
+	}
+	return record.AppendUvarints(dst, s.expired)
+}

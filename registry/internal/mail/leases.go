@@ -18,6 +18,14 @@ type Leases interface {
 	DeviceOwner(slot uint32) string
 	// TicketOwner returns the owner of a lease that a ticket has registered.
 	TicketOwner(slot uint32) (owner string, byTicket bool)
+	// IsPersonal reports whether a lease stands for a person.
+	IsPersonal(slot uint32) bool
+	// WasPersonal is IsPersonal for the newest end record of an id.
+	WasPersonal(ns, id string) bool
+	// IsPerson reports whether an owner is known to be a person.
+	IsPerson(ns, owner string) bool
+	// IsRoom reports whether a sender's message to a service is one to a room.
+	IsRoom(ns, service, sender string) bool
 	// AppendDevices appends the devices of an owner, oldest first.
 	AppendDevices(slots []uint32, ns, owner string) []uint32
 	// Members returns the leases that receive a sender's message to a service, in the same order on

@@ -5,19 +5,19 @@ import "cmp"
 // Limits limits mailboxes and how long ended messages are remembered. Ages are in
 // cluster time. A field that is 0 takes the default, which stands beside it.
 type Limits struct {
-	Messages    uint32 // pending messages of one mailbox; 10,000
+	Messages    uint32 // pending messages and retained dead letters of one mailbox; 10,000
 	Bytes       uint64 // bodies of these messages; 16 MiB
 	TotalBytes  uint64 // bodies of all mailboxes, with dead letters; 4 GiB
-	MaxAttempts uint32 // nacks until a message is a dead letter; 5
+	MaxAttempts uint32 // nacks until a message is a dead letter; 5 for people and rooms, and otherwise no limit
 	Tombstones  uint32 // tombstones of one mailbox; 10,000
 	TombstoneMS uint64 // age of a tombstone; 24 h
-	Dead        uint32 // dead letters of one mailbox; 1,000. Older ones expire
+	Dead        uint32 // dead letters of one mailbox that are not retained; 1,000. Older ones expire
 	DeadMS      uint64 // age of a dead letter; 7 days
 	Idle        uint32 // empty mailboxes whose next offset is remembered; 100,000
 }
 
 var defaultLimits = Limits{
-	Messages: 10_000, Bytes: 16 << 20, TotalBytes: 4 << 30, MaxAttempts: 5,
+	Messages: 10_000, Bytes: 16 << 20, TotalBytes: 4 << 30,
 	Tombstones: 10_000, TombstoneMS: 24 * 60 * 60 * 1000,
 	Dead: 1000, DeadMS: 7 * 24 * 60 * 60 * 1000, Idle: 100_000,
 }
@@ -27,7 +27,6 @@ func (l Limits) WithDefaults() Limits {
 	l.Messages = cmp.Or(l.Messages, defaultLimits.Messages)
 	l.Bytes = cmp.Or(l.Bytes, defaultLimits.Bytes)
 	l.TotalBytes = cmp.Or(l.TotalBytes, defaultLimits.TotalBytes)
-	l.MaxAttempts = cmp.Or(l.MaxAttempts, defaultLimits.MaxAttempts)
 	l.Tombstones = cmp.Or(l.Tombstones, defaultLimits.Tombstones)
 	l.TombstoneMS = cmp.Or(l.TombstoneMS, defaultLimits.TombstoneMS)
 	l.Dead = cmp.Or(l.Dead, defaultLimits.Dead)
@@ -38,7 +37,12 @@ func (l Limits) WithDefaults() Limits {
 
 // admit reports whether the limits of one mailbox, which may be nil, allow one more message.
 func (l Limits) admit(b *mailbox, size uint64) bool {
-	return size <= l.Bytes && (b == nil || len(b.pending) < int(l.Messages) && b.bytes+size <= l.Bytes)
+	if b == nil {
+		return size <= l.Bytes
+	}
+
+	messages := len(b.pending) + int(b.retainedDead)
+	return messages < int(l.Messages) && b.bytes+b.retainedBytes+size <= l.Bytes
 }
 
 // SetLimits sets the limits. Mail that exceeds them ends in the following entries.

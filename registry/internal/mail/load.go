@@ -37,8 +37,12 @@ func (t *tally) add(key BodyKey) {
 	t.sum += digest.Mix(binary.BigEndian.Uint64(key[:8]), binary.BigEndian.Uint64(key[8:]))
 }
 
-// LoadMeta reads nothing; see AppendMeta.
-func (*Store) LoadMeta(*record.Reader) {}
+// LoadMeta reads what AppendMeta has appended.
+func (s *Store) LoadMeta(r *record.Reader) {
+	if s.core.Rules >= s.core.Needs.Reliable {
+		s.expired = r.Uvarint()
+	}
+}
 
 // Load adds a record of mail. Bodies and reasons are only counted, since they stay on the disk.
 func (s *Store) Load(kind record.Kind, key []byte, r record.Reader) (bool, error) {
@@ -115,6 +119,9 @@ func (s *Store) loadMessage(key BodyKey, r *record.Reader) error {
 	}
 	*s.at(slot) = m
 	l.slots = append(l.slots, slot)
+	if m.marks&retained != 0 {
+		s.failedAt[slot] = r.Uvarint()
+	}
 	s.loadSharing(r, slot)
 	s.loadSender(r, slot)
 	return r.Err()
@@ -140,7 +147,7 @@ func (s *Store) Loaded() error {
 
 func (s *Store) settleMailbox(number uint64, l *loadedMailbox) error {
 	b := l.box
-	if !l.named || number == 0 || number > b.revision || b.revision > s.core.Revision || b.forgotten.To > b.last || b.stale > b.last {
+	if !l.named || number == 0 || number > b.revision || b.revision > s.core.Revision || b.forgotten.To > b.last || max(b.stale, b.heldUpTo) > b.last {
 		return record.ErrInconsistent
 	}
 	slices.SortFunc(l.slots, func(a, b uint32) int { return cmp.Compare(s.at(a).offset, s.at(b).offset) })
@@ -157,6 +164,9 @@ func (s *Store) settleMailbox(number uint64, l *loadedMailbox) error {
 	s.recordOccupied(b)
 	s.noteHome(b)
 	s.linkLease(b)
+	if b.unread != nil {
+		s.withUnread++
+	}
 	if b.behind {
 		s.behind.Add(b.local)
 	}
@@ -176,9 +186,7 @@ func (s *Store) settleMessage(b *mailbox, slot uint32) bool {
 		s.listPending(b, slot)
 		s.settleLive(slot)
 	case MessageDead:
-		b.dead = append(b.dead, slot)
-		s.dead++
-		b.deadBytes += uint64(m.size)
+		s.listDead(b, slot)
 		s.settleLive(slot)
 	case MessageExpired:
 		b.lost = append(b.lost, slot)

@@ -22,11 +22,18 @@ type mailbox struct {
 
 	pending   sequence
 	nacked    sequence // the pending messages that were nacked
-	strict    sequence // the pending messages that are strict
+	barriers  sequence // the pending messages that hide later ones
 	dead      sequence
 	lost      sequence // expired messages whose tombstones are kept
 	bytes     uint64   // size of the bodies of pending messages
 	deadBytes uint64   // size of the bodies of dead letters
+
+	// The messages up to heldUpTo have failed or have waited behind a failure. They become dead letters
+	// when they expire, and a device keeps them beyond its lease.
+	heldUpTo      uint64
+	unread        *unreadMail // nil for most mailboxes
+	retainedBytes uint64      // the part of deadBytes that is retained
+	retainedDead  uint32      // the dead letters that are retained
 
 	tombstones     int
 	oldest, newest uint32 // ends of the queue of tombstones (slot + 1), by the revision and offset at which they ended
@@ -69,6 +76,9 @@ func (b *mailbox) isEmpty() bool {
 // offsets.
 func (s *Store) closeMailbox(b *mailbox) {
 	s.idle.Remove(b.local)
+	if b.unread != nil {
+		s.withUnread--
+	}
 	if slot, alive := s.leases.Find(b.NS, b.ID); alive {
 		*s.leases.Link(slot) = 0
 	}

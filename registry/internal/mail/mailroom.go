@@ -25,6 +25,7 @@ type mailroom struct {
 	idle      slotset.Heap      // empty mailboxes, by their last change
 	behind    slotset.Heap      // mailboxes that await Store.catchUp, by number
 	first     map[uint32]uint64 // the first offsets of requeued messages
+	failedAt  map[uint32]uint64 // of retained messages: the cluster time of the first nack, or of a dead letter's death
 	floor     uint64            // the highest offset of all forgotten mailboxes; new ones begin above it
 	gaps      forgottenGaps
 	bodies    uint64            // size of the bodies of pending messages and dead letters
@@ -32,6 +33,9 @@ type mailroom struct {
 	occupied  int               // mailboxes with pending messages or dead letters
 	dead      int               // dead letters of all mailboxes
 	seed      uint64            // so that nobody can choose ids that collide
+
+	withUnread int    // mailboxes that have mailbox.unread
+	expired    uint64 // see Totals.Expired
 }
 
 // recordOccupied updates whether a mailbox has pending messages or dead letters. Call it
@@ -49,6 +53,7 @@ func (r *mailroom) recordOccupied(b *mailbox) {
 
 func (r *mailroom) init() {
 	r.names, r.first = make(map[Identity]uint32), make(map[uint32]uint64)
+	r.failedAt = make(map[uint32]uint64)
 	r.used = make(map[string]uint64)
 	r.gaps.init()
 	r.sharing.init()

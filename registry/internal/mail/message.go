@@ -16,7 +16,7 @@ type MessageState uint8
 // The states of a message. Acked and expired messages are tombstones: their bodies are gone.
 const (
 	MessagePending MessageState = iota + 1
-	MessageDead                 // a dead letter, nacked too often
+	MessageDead                 // a dead letter
 	MessageAcked
 	MessageExpired
 )
@@ -39,7 +39,7 @@ type message struct {
 }
 
 // mark is a set of flags of a message. A mailbox has the first two.
-type mark uint8
+type mark uint16
 
 const (
 	dirty      mark = 1 << iota // it changed since the last Flush
@@ -50,6 +50,11 @@ const (
 	original                    // a Deliver made it, in the mailbox of an owner or a service
 	attributed                  // it is pending or a dead letter, and has a sender
 	strict                      // while it is pending, readers see no later message
+
+	// Only pending messages and dead letters have these; see programs.go.
+	personal // it was sent to a person's id or to a room
+	retained // it is for a program, and has failed or expired behind a failure
+	blocking // it has failed, and readers see no later message
 )
 
 // The slab grows by chunks of this size, so that messages are never copied.

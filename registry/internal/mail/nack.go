@@ -1,6 +1,7 @@
 package mail
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/internal/core"
@@ -13,18 +14,28 @@ const (
 	nackMax   = 30_000
 )
 
-// Nack postpones pending messages, or makes dead letters of them. Unless attempt is 0, it changes only
-// the messages whose next nack has that number.
-func (s *Store) Nack(ns, id string, messages []MessageID, attempt uint32, reason string) Result {
+// peopleAttempts is the default of Limits.MaxAttempts for people and rooms.
+const peopleAttempts = 5
+
+// Failure is what a reader says about the messages that it nacks.
+type Failure struct {
+	Attempt   uint32 // unless it is 0, only the messages change whose next nack has this number
+	Reason    string
+	GiveUp    bool // they become dead letters at once
+	Unordered bool // they hold back no later message, unless they are strict
+}
+
+// Nack postpones pending messages, or makes dead letters of them.
+func (s *Store) Nack(ns, id string, messages []MessageID, f Failure) Result {
 	b := s.currentMailbox(ns, id)
 	slots, known := s.pendingAmong(b, messages)
 	if !known {
 		return s.result(NoMessage)
 	}
 	r := s.result(OK)
-	if slots = s.withoutRepeats(s.sortByOffset(slots), attempt); len(slots) > 0 {
+	if slots = s.withoutRepeats(s.sortByOffset(slots), f.Attempt); len(slots) > 0 {
 		r.Revision = s.core.NextRevision()
-		r.Nacked, r.Dead = len(slots), s.countNacks(b, slots, reason)
+		r.Nacked, r.Dead = len(slots), s.countNacks(b, slots, f)
 	}
 	if b != nil {
 		r.Pending = len(b.pending)
@@ -43,30 +54,64 @@ func (r *mailroom) withoutRepeats(slots []uint32, attempt uint32) []uint32 {
 
 // countNacks counts one more nack for each of some pending messages. It returns how many of
 // them became dead letters.
-func (s *Store) countNacks(b *mailbox, slots []uint32, reason string) (died int) {
+func (s *Store) countNacks(b *mailbox, slots []uint32, f Failure) (died int) {
 	s.markMailboxChanged(b)
+	who := s.readerOf(b)
+
 	var dead []uint32
 	for _, slot := range slots {
-		s.keepReason(slot, reason)
-		if s.at(slot).attempts+1 >= s.maxAttempts() {
+		m := s.at(slot)
+		s.keepReason(slot, f.Reason)
+		s.postponeMessage(b, slot)
+
+		isFirst := m.attempts == 1 || m.marks&retained == 0
+		if isFirst && m.isForProgram(who) {
+			s.retain(slot)
+		}
+
+		if f.GiveUp || s.hasUsedAttempts(m) {
 			dead = append(dead, slot)
-		} else {
-			s.postponeMessage(b, slot)
+			continue
+		}
+
+		s.notifyReaders(b)
+		if m.marks&retained != 0 {
+			s.awaitRetry(b, slot, f.Unordered)
 		}
 	}
+
 	s.makeDeadLetters(b, dead)
 	return len(dead)
 }
 
-// maxAttempts is the number of the nack that makes a dead letter.
-func (s *Store) maxAttempts() uint32 {
-	if core.Planted && s.core.Faults.NackKills {
-		return s.limits.MaxAttempts - 1
+// awaitRetry keeps the place of a retained message that has failed.
+func (s *Store) awaitRetry(b *mailbox, slot uint32, unordered bool) {
+	m := s.at(slot)
+	blocks := m.marks&strict != 0 || !unordered && s.isOrdered(slot, programReader)
+	if core.Planted && s.core.Faults.FailurePassed {
+		blocks = false
 	}
-	return s.limits.MaxAttempts
+	s.setBlocking(b, slot, blocks)
+
+	if !s.isForService(slot) {
+		s.holdUpTo(b, m.offset)
+	}
 }
 
-// postponeMessage makes a nacked message due again after its delay.
+// hasUsedAttempts reports whether the last nack of a message makes it a dead letter.
+func (s *Store) hasUsedAttempts(m *message) bool {
+	limit := s.limits.MaxAttempts
+	if m.marks&retained == 0 {
+		limit = cmp.Or(limit, peopleAttempts)
+	}
+
+	if core.Planted && s.core.Faults.NackKills {
+		return m.attempts+1 >= limit
+	}
+	return limit != 0 && m.attempts >= limit
+}
+
+// postponeMessage counts a nack, and makes the message due again after its delay.
 func (s *Store) postponeMessage(b *mailbox, slot uint32) {
 	if s.at(slot).attempts == 0 {
 		s.insertInto(&b.nacked, slot)
@@ -78,7 +123,6 @@ func (s *Store) postponeMessage(b *mailbox, slot uint32) {
 			m.due = s.core.ClusterMS
 		}
 	})
-	s.notifyReaders(b)
 }
 
 // nackDelay returns the delay after a nack, given the number of nacks before it.

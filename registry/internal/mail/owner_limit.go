@@ -82,7 +82,7 @@ func (s *Store) isInGrace(m *message) bool {
 // each would push out the one before.
 func (s *Store) makeSpaceForCopy(of uint32, began uint64) {
 	a := s.senders.of(of)
-	if !strings.HasPrefix(a.sender, SenderOwner) {
+	if !a.isTicket() {
 		return
 	}
 	limit, need := max(s.quotas.OwnerMailLimit(), a.bytes), s.at(of).charge()

@@ -2,15 +2,19 @@ package mail
 
 // Message describes a message or its tombstone.
 type Message struct {
-	ID          MessageID
-	Offset      uint64
-	State       MessageState
-	Attempts    uint32  // nacks
-	Size        uint32  // bytes of the body
-	Key         BodyKey // of the body
-	CopyKey     BodyKey // of a copy, whose Key is that of its original: the key of its own records
-	Strict      bool
-	ExpiresInMS uint64 // set by Store.Messages only
+	ID       MessageID
+	Offset   uint64
+	State    MessageState
+	Attempts uint32  // nacks
+	Size     uint32  // bytes of the body
+	Key      BodyKey // of the body
+	CopyKey  BodyKey // of a copy, whose Key is that of its original: the key of its own records
+	Strict   bool
+
+	// Only lists of pending messages have these.
+	Blocking    bool // it has failed, and holds back the later messages
+	Ordered     bool // a nack would make it Blocking
+	ExpiresInMS uint64
 }
 
 // Mailbox has the counts of a mailbox.
@@ -72,16 +76,19 @@ type Query struct {
 
 // Messages passes pending messages of a mailbox to add, in the order of their offsets: those after
 // an offset, and before them the nacked ones up to that offset that are due again. Nacked
-// messages that are not due are left out, and so are the messages behind a strict one.
+// messages that are not due are left out, and so are the messages behind a barrier.
 func (s *Store) Messages(ns, id string, q Query, add func(Message)) Page {
 	b, after := s.mailbox(ns, id), q.After
 	if b == nil {
 		return Page{Next: after, Gap: s.forgottenGap(Identity{ns, id}, after)}
 	}
-	p := page{mail: &s.mailroom, free: q.Limit, now: q.Now, timely: q.Timely, Page: Page{Next: after}}
+	p := page{mail: s, free: q.Limit, now: q.Now, timely: q.Timely, Page: Page{Next: after}}
 	last := s.lastReadable(b)
 	again := b.nacked[:s.indexAfter(b.nacked, min(after, last))]
 	fresh := b.pending[s.indexAfter(b.pending, min(after, last)):s.indexAfter(b.pending, last)]
+	if len(again)+len(fresh) > 0 {
+		p.reader = s.readerOf(b)
+	}
 	if !p.addDue(again, add) || !p.addDue(fresh, add) {
 		last = p.Next
 	}
@@ -92,12 +99,14 @@ func (s *Store) Messages(ns, id string, q Query, add func(Message)) Page {
 // page is an unfinished Page.
 type page struct {
 	Page
-	mail *mailroom
-	free int // how many more messages fit
-	now  uint64
+	mail   *Store
+	reader reader
+	free   int // how many more messages fit
+	now    uint64
+	early  bool // it also has the nacked messages that are not due
 
 	timely  bool
-	overdue sequence // messages that were left out because their time is over
+	overdue sequence // messages that were left out because their time is over, and that leave a gap
 }
 
 // addDue adds the messages of q that are due. It returns false if the page got full.
@@ -108,10 +117,12 @@ func (p *page) addDue(q sequence, add func(Message)) bool {
 			continue
 		}
 		if p.timely && m.until <= p.now {
-			p.overdue = append(p.overdue, slot)
+			if !p.mail.diesAtExpiry(slot) {
+				p.overdue = append(p.overdue, slot)
+			}
 			continue
 		}
-		if m.due > p.now {
+		if m.due > p.now && !p.early {
 			p.noteDue(m.due - p.now)
 			continue
 		}
@@ -119,6 +130,8 @@ func (p *page) addDue(q sequence, add func(Message)) bool {
 			return false
 		}
 		v := p.mail.describe(slot)
+		v.Blocking = m.marks&blocking != 0
+		v.Ordered = p.mail.isOrdered(slot, p.reader)
 		v.ExpiresInMS = m.until - min(m.until, p.now)
 		add(v)
 		p.free--
@@ -221,12 +234,18 @@ func (s *Store) WaitingIn(ns string) int { return s.waiting[ns] }
 // OwnerMailbox returns the id of the mailbox in which messages wait for an owner.
 func OwnerMailbox(owner string) string { return ownerMailbox + owner }
 
-// WaitingMessages returns the messages after an offset that wait for an owner at now (cluster time).
-// Unlike Messages, it includes those behind a strict one.
-func (s *Store) WaitingMessages(ns, owner string, after uint64, limit int, now uint64) (list []Message) {
-	if b := s.mailbox(ns, ownerMailbox+owner); b != nil {
-		p := page{mail: &s.mailroom, free: limit, now: now, timely: true}
-		p.addDue(b.pending[s.indexAfter(b.pending, after):], func(m Message) { list = append(list, m) })
+// AllMessages returns the pending messages after an offset that have time left at now (cluster time).
+// Unlike Messages, it includes those behind a barrier and those that are not due.
+func (s *Store) AllMessages(ns, id string, after uint64, limit int, now uint64) (list []Message) {
+	b := s.mailbox(ns, id)
+	if b == nil {
+		return nil
 	}
+
+	p := page{mail: s, reader: personReader, free: limit, now: now, timely: true, early: true}
+	if !b.isInternal() { // nobody nacks an original
+		p.reader = s.readerOf(b)
+	}
+	p.addDue(b.pending[s.indexAfter(b.pending, after):], func(m Message) { list = append(list, m) })
 	return list
 }

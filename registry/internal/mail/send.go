@@ -42,7 +42,7 @@ func (s *Store) Send(p *Post, id string) Result {
 		return s.result(code)
 	}
 	b = s.prepareMailbox(p.NS, id, b)
-	return s.messageResult(OK, b, s.addMessage(b, p, 0))
+	return s.messageResult(OK, b, s.addMessage(b, p, s.personalMarks(s.readerOf(b) == personReader)))
 }
 
 // prepareMailbox begins a change that fills the mailbox b of an id, and opens it if b is nil. Each
@@ -108,8 +108,8 @@ func (r *mailroom) listPending(b *mailbox, slot uint32) {
 	if m.attempts > 0 {
 		b.nacked = append(b.nacked, slot)
 	}
-	if m.marks&strict != 0 {
-		b.strict = append(b.strict, slot)
+	if m.isBarrier() {
+		b.barriers = append(b.barriers, slot)
 	}
 }
 

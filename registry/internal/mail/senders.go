@@ -23,11 +23,14 @@ type account struct {
 	hash       uint64 // of sender
 	local      uint32 // its index in senderTable.accounts
 	messages   int
-	copies     int          // among messages
+	copies     int          // among messages, those that may be dropped for space
 	bytes      uint64       // the charge for all of them
-	kept       uint64       // the part of bytes that is not for copies
-	queue      slotset.Heap // copies before other messages, each oldest first; empty for the sender ""
+	kept       uint64       // the part of bytes that is not for those copies
+	queue      slotset.Heap // those copies before other messages, each oldest first; empty for the sender ""
 }
+
+// isTicket reports whether the sender is the owner of a ticket.
+func (a *account) isTicket() bool { return strings.HasPrefix(a.sender, SenderOwner) }
 
 // copyBytes returns what the copies count against Quotas.MailQuota. Dropping them frees at least as
 // much of Limits.TotalBytes.
@@ -53,8 +56,8 @@ type senderTable struct {
 func (t *senderTable) init(all *messages) {
 	t.byName = make(map[Identity]*account)
 	before := func(a, b uint32) bool {
-		if x, y := all.at(a).marks&copied, all.at(b).marks&copied; x != y {
-			return x != 0
+		if x, y := all.at(a).isDroppable(), all.at(b).isDroppable(); x != y {
+			return x
 		}
 		return t.at(a).revision < t.at(b).revision
 	}
@@ -92,10 +95,10 @@ func (t *senderTable) add(a *account, slot uint32, m *message, revision uint64) 
 	*t.at(slot) = charge{revision: revision, account: a.local}
 	a.messages++
 	a.bytes += m.charge()
-	if m.marks&copied == 0 {
-		a.kept += m.charge()
-	} else {
+	if m.isDroppable() {
 		a.copies++
+	} else {
+		a.kept += m.charge()
 	}
 	if a.sender != "" {
 		m.marks |= attributed
@@ -107,10 +110,10 @@ func (t *senderTable) add(a *account, slot uint32, m *message, revision uint64) 
 func (t *senderTable) remove(slot uint32, m *message) {
 	a := t.of(slot)
 	a.bytes -= m.charge()
-	if m.marks&copied == 0 {
-		a.kept -= m.charge()
-	} else {
+	if m.isDroppable() {
 		a.copies--
+	} else {
+		a.kept -= m.charge()
 	}
 	if m.marks&attributed != 0 {
 		m.marks &^= attributed
@@ -123,6 +126,23 @@ func (t *senderTable) remove(slot uint32, m *message) {
 		t.unused = append(t.unused, a.local)
 	}
 }
+
+// retain marks a message as retained, after which no send drops it.
+func (t *senderTable) retain(slot uint32, m *message) {
+	a := t.of(slot)
+	if m.isDroppable() {
+		a.copies--
+		a.kept += m.charge()
+	}
+
+	m.marks |= retained
+	if m.marks&attributed != 0 {
+		a.queue.Fix(slot)
+	}
+}
+
+// isDroppable reports whether a send of the same ticket may drop a message for space.
+func (m *message) isDroppable() bool { return m.marks&(copied|retained) == copied }
 
 func (m *message) charge() uint64 { return uint64(m.size) + ChargeOverhead }
 

@@ -102,7 +102,7 @@ func (s *Store) releaseBody(slot uint32) {
 func (s *Store) addCopy(b *mailbox, of uint32) {
 	from, slot := s.at(of), s.takeSlot()
 	m := s.at(slot)
-	m.id, m.size, m.ttl, m.marks = from.id, from.size, from.ttl, copied|from.marks&strict
+	m.id, m.size, m.ttl, m.marks = from.id, from.size, from.ttl, copied|from.marks&(strict|personal)
 	s.sources[slot] = s.bodyKey(of)
 	s.insertMessage(b, slot, from.until, s.senders.of(of))
 }
@@ -110,10 +110,10 @@ func (s *Store) addCopy(b *mailbox, of uint32) {
 // crowd is the number of pending copies from which their acks are worth gathering.
 const crowd = 50
 
-// SharesOnlyMessage reports whether a mailbox has one pending message, which is not strict, and a crowd has it too.
+// SharesOnlyMessage reports whether a mailbox has one pending message, which is no barrier, and a crowd has it too.
 func (s *Store) SharesOnlyMessage(ns, id string) bool {
 	b := s.mailbox(ns, id)
-	return b != nil && len(b.pending) == 1 && len(b.strict) == 0 && s.shares[s.contentKey(b.pending[0])].refs >= crowd
+	return b != nil && len(b.pending) == 1 && len(b.barriers) == 0 && s.shares[s.contentKey(b.pending[0])].refs >= crowd
 }
 
 // waitingOriginals returns the pending originals of the copies among some messages.

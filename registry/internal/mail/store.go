@@ -38,7 +38,7 @@ func New(shared *core.State, leases Leases, quotas Quotas) *Store {
 }
 
 // TakeNotified returns the mailboxes whose readers should look again, because a message was sent,
-// requeued or nacked, or a strict one ended, since the last call. Call it after each entry.
+// requeued or nacked, or a barrier ended, since the last call. Call it after each entry.
 func (s *Store) TakeNotified() []Identity {
 	notified := s.entry.notified
 	s.entry.notified = nil

@@ -75,11 +75,12 @@ type Totals struct {
 	Pending, Dead int
 	Bytes         uint64 // what counts against LimitBytes
 	LimitBytes    uint64 // Limits.TotalBytes
+	Expired       uint64 // messages whose time ran out while they were pending, since the level Reliable
 }
 
 // Totals returns the totals of all mailboxes, in constant time.
 func (s *Store) Totals() Totals {
-	return Totals{s.deadlines.Len() - s.dead, s.dead, s.usedBytes(), s.limits.TotalBytes}
+	return Totals{s.deadlines.Len() - s.dead, s.dead, s.usedBytes(), s.limits.TotalBytes, s.expired}
 }
 
 // Undelivered returns how many messages of all mailboxes are pending or dead letters.

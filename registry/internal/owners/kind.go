@@ -17,6 +17,9 @@ type group struct {
 // IsDevice reports whether the owner is a device.
 func (o *Owner) IsDevice() bool { return o.isDevice }
 
+// WasSeenAsPerson reports whether the owner has a sighting, and that is not one of a device.
+func (o *Owner) WasSeenAsPerson() bool { return o.WasSeen() && !o.seen.isDevice }
+
 // RecallDevice notes that the own lease of an owner ended with a revision. That makes it a device, unless it has
 // returned since.
 func (t *Table) RecallDevice(o *Owner, revision uint64) {
