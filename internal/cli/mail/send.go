@@ -46,7 +46,8 @@ mark. --binary sends any bytes unchanged.
 If you do not know whether a message was sent, send it again with the same --message-id: it takes effect only once.
 
 With --owner or --service, leave ID out. Each device of the owner, or each live member of the service, then gets the
-message in its own mailbox. An owner who is offline gets it on the next device.`,
+message in its own mailbox. An owner who is offline gets it on the next device. A message to a service waits for nobody:
+the exit code is 3 if no member got it.`,
 		Example: "  rollcall send web-1 '{\"invoice\":12}' --from billing\n  rollcall send web-1 hello\n  rollcall send web-1 --binary --file photo.jpg\n" +
 			"  rollcall send --owner ann hello\n  rollcall send --service lobby hello",
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -63,7 +64,7 @@ message in its own mailbox. An owner who is offline gets it on the next device.`
 	f.StringVar(&c.from, "from", "", "name of the sender, shown to the reader")
 	f.StringVar(&c.messageID, "message-id", "", "UUID of the message (default: a random one)")
 	f.DurationVar(&c.ttl, "ttl", 0, fmt.Sprintf("time after which the unacknowledged message expires, %s to %s (default %s)", wire.MinMessageTTL, render.Duration(wire.MaxMessageTTL), render.Duration(wire.MessageTTL)))
-	f.BoolVar(&c.strict, "strict", false, "hold later messages back until this one is acknowledged, expired or dead")
+	f.BoolVar(&c.strict, "strict", false, "deliver no later message until this one is acknowledged, expired or dead; without it, only a failed message holds others back")
 	f.StringVar(&c.file, "file", "", "read the body from this file")
 	f.BoolVar(&c.binary, "binary", false, "send the body as bytes, not as JSON")
 	f.StringVar(&c.owner, "owner", "", "send to all devices of this owner, instead of an ID")
@@ -116,8 +117,11 @@ func (c *sendCommand) sendToMany(cmd *cobra.Command, r *command.Client, message 
 	if err != nil {
 		return fmt.Errorf("send message %s: %w", message.ID, err)
 	}
+	if d.Recipients == 0 && c.service != "" {
+		return c.reportNobodyReached(cmd, r, d)
+	}
 	if d.Recipients+d.Skipped == 0 && !d.Duplicate {
-		defer c.HintAtNamesakes(cmd, r, c.owner+c.service)
+		defer c.HintAtNamesakes(cmd, r, c.owner)
 	}
 
 	result := "is sent to " + render.Count(uint64(d.Recipients), "recipient")
@@ -126,10 +130,39 @@ func (c *sendCommand) sendToMany(cmd *cobra.Command, r *command.Client, message 
 		result = "was sent before, and was not sent again"
 	case d.Skipped > 0:
 		result += fmt.Sprintf(", and not to %d whose mailbox is full", d.Skipped)
-	case d.Recipients == 0 && c.owner != "":
+	case d.Recipients == 0:
 		result = "is sent, and waits for the next device of " + c.owner
 	}
 	return c.Printf(cmd.OutOrStdout(), d, "%s %s%s.\n", d.ID, result, c.IfWide(": revision %d", d.Revision))
+}
+
+// reportNobodyReached returns the error for a message that no member of --service got. With -o json it also
+// prints the result.
+func (c *sendCommand) reportNobodyReached(cmd *cobra.Command, r *command.Client, d *wire.Delivered) error {
+	if err := c.Printf(cmd.OutOrStdout(), d, ""); err != nil {
+		return err
+	}
+
+	service, ns := command.ShellWord(c.service), command.NSFlag(c.Namespace())
+	again := "send it again"
+	if c.messageID != "" {
+		again += " with a new --message-id"
+	}
+
+	switch {
+	case d.Duplicate:
+		return exit.NotAlivef("%s was sent before, and reached nobody in %s: %s", d.ID, c.service, again)
+	case d.Skipped > 0:
+		return exit.NotAlivef("the message reached nobody, because every mailbox in %s is full: see rollcall mail usage%s, and %s once there is space",
+			c.service, ns, again)
+	}
+
+	text := fmt.Sprintf("the message reached nobody in %s, and does not wait: %s once rollcall alive %s%s lists a member, or send it to an id or an --owner",
+		c.service, again, service, ns)
+	if question := c.SuggestNamespace(cmd, r, []string{c.service}); question != "" {
+		text += "\n" + question
+	}
+	return exit.NotAlivef("%s", text)
 }
 
 // readBody returns the body from the argument, the file or standard input.
