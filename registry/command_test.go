@@ -143,6 +143,9 @@ func TestNewCommandsNeedANewRulesLevel(t *testing.T) {
 		if kind == kindCreateDeviceToken { // likewise for recipients
 			c = &CreateToken{Token: Token{SendTo: []string{"backend"}}}
 		}
+		if kind == kindNackWith { // and for flags
+			c = &Nack{GiveUp: true}
+		}
 		if c.rules() > LatestRules || kind > lastReleasedKind && c.rules() <= lastReleasedRules {
 			t.Errorf("%T has rules level %d: raise LatestRules in rules.go, and return that level from its method rules", c, c.rules())
 		}

@@ -385,7 +385,9 @@ func drawMessageIDs(t *rapid.T) []MessageID {
 
 func drawMailCommand(t *rapid.T, epoch uint64) Command {
 	ns, id := rapid.SampledFrom([]string{"a", "a", "a", "b"}).Draw(t, "ns"), rapid.SampledFrom([]string{"x", "x", "x", "y"}).Draw(t, "id")
-	switch rapid.IntRange(0, 12).Draw(t, "mail") {
+	switch rapid.IntRange(0, 13).Draw(t, "mail") {
+	case 13:
+		return &Discard{NS: ns, ID: id, Messages: drawMessageIDs(t)}
 	case 12:
 		return drawSenderCommand(t, ns, id)
 	case 10, 11:
@@ -406,6 +408,7 @@ func drawMailCommand(t *rapid.T, epoch uint64) Command {
 		return &Nack{
 			NS: ns, ID: id, Epoch: epoch, Messages: drawMessageIDs(t), Attempt: rapid.SampledFrom([]uint32{0, 0, 0, 1, 2}).Draw(t, "attempt"),
 			Reason: rapid.SampledFrom([]string{"", "busy"}).Draw(t, "reason"),
+			GiveUp: rapid.IntRange(0, 7).Draw(t, "give up") == 7, Unordered: rapid.IntRange(0, 7).Draw(t, "unordered") == 7,
 		}
 	}
 	return &Requeue{ns, id, drawMessageID(t)}
@@ -416,7 +419,7 @@ func drawMailLimits(t *rapid.T) MailLimits {
 	few := rapid.Uint32Range(1, 4)
 	return MailLimits{
 		Messages: few.Draw(t, "waiting"), Bytes: rapid.SampledFrom([]uint64{0, 20}).Draw(t, "bytes"),
-		TotalBytes: rapid.SampledFrom([]uint64{0, 8 * messageOverhead}).Draw(t, "total"), MaxAttempts: few.Draw(t, "attempts"),
+		TotalBytes: rapid.SampledFrom([]uint64{0, 8 * messageOverhead}).Draw(t, "total"), MaxAttempts: rapid.Uint32Range(0, 4).Draw(t, "attempts"),
 		Tombstones: few.Draw(t, "tombstones"), TombstoneMS: rapid.SampledFrom([]uint64{0, 1000}).Draw(t, "tombstone age"),
 		Dead: few.Draw(t, "dead"), DeadMS: rapid.SampledFrom([]uint64{0, 8000}).Draw(t, "dead age"), Idle: rapid.Uint32Range(1, 2).Draw(t, "idle"),
 	}

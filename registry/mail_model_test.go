@@ -30,7 +30,8 @@ type modelBox struct {
 	Identity
 	made, last, revision uint64
 	messages             []*modelMessage // of which something is known
-	dropped              []uint64        // offsets that expired and are forgotten
+	heldUpTo             uint64
+	dropped              []uint64 // offsets that expired and are forgotten
 }
 
 type modelMessage struct {
@@ -38,6 +39,7 @@ type modelMessage struct {
 	ttl, until, due, ended uint64
 	waiting                bool // nacked, and not delivered since
 	copied, requeued       bool
+	retained, blocks       bool
 	sender                 string
 	sent                   uint64 // revision
 }
@@ -74,6 +76,8 @@ func (m *mailModel) apply(c Command) mailAnswer {
 		return m.redeliver(c)
 	case *Requeue:
 		return m.requeue(c)
+	case *Discard:
+		return m.discard(c)
 	}
 	panic("not of mail")
 }
@@ -110,6 +114,24 @@ func (m *mailModel) deleteMail(c *DeleteMail) mailAnswer {
 		m.expire(cmp.Or(b, boxes[v]), v)
 	}
 	return m.say(OK, nil, MailResult{Acked: len(list)})
+}
+
+// isReliable reports whether mail follows the rules for programs. The model has no people.
+func (m *mailModel) isReliable() bool { return m.rules >= ReliableMailRules }
+
+func (m *mailModel) discard(c *Discard) mailAnswer {
+	b := m.boxes[Identity{c.NS, c.ID}]
+	if len(c.Messages) == 0 || !m.known(b, c.Messages) {
+		return m.say(NoMessage, nil, MailResult{})
+	}
+	var did MailResult
+	for _, id := range c.Messages {
+		if v := b.find(id); v != nil && v.State == MessageDead {
+			m.expire(b, v)
+			did.Acked++
+		}
+	}
+	return m.say(OK, b, did)
 }
 
 func (m *mailModel) redeliver(c *Redeliver) mailAnswer {
@@ -187,6 +209,9 @@ func (m *mailModel) remembered() (n uint64) {
 
 func (m *mailModel) full(b *modelBox, size uint64) bool {
 	waiting := b.in(MessagePending)
+	if m.isReliable() {
+		waiting = b.in(MessagePending, MessageDead)
+	}
 	return len(waiting) >= int(m.limits.Messages) || bodies(waiting)+size > m.limits.Bytes
 }
 
@@ -201,11 +226,11 @@ func (m *mailModel) ring(b *modelBox) {
 	}
 }
 
-// ringAfterStrict returns a function that notifies readers if a strict message has ended since, and others are left.
-func (m *mailModel) ringAfterStrict(b *modelBox) func() {
-	before := b.in(MessagePending)
+// ringAfterBarrier returns a function that notifies readers if a barrier has ended since, and others are left.
+func (m *mailModel) ringAfterBarrier(b *modelBox) func() {
+	before := slices.DeleteFunc(b.in(MessagePending), func(v *modelMessage) bool { return !v.Strict && !v.blocks })
 	return func() {
-		if slices.ContainsFunc(before, func(v *modelMessage) bool { return v.Strict && v.State != MessagePending }) && len(b.in(MessagePending)) > 0 {
+		if slices.ContainsFunc(before, func(v *modelMessage) bool { return v.State != MessagePending }) && len(b.in(MessagePending)) > 0 {
 			m.ring(b)
 		}
 	}
@@ -366,7 +391,7 @@ func (m *mailModel) ack(c *Ack) mailAnswer {
 		return m.say(NoMessage, nil, MailResult{})
 	}
 	acked := 0
-	defer m.ringAfterStrict(b)()
+	defer m.ringAfterBarrier(b)()
 	for _, v := range b.in(MessagePending) {
 		if v.Offset <= c.UpTo && (m.rules == 0 || !v.waiting) || slices.Contains(c.Messages, v.ID) {
 			if acked++; acked == 1 {
@@ -379,6 +404,7 @@ func (m *mailModel) ack(c *Ack) mailAnswer {
 }
 
 func (m *mailModel) end(b *modelBox, v *modelMessage, state MessageState) {
+	b.setBlocks(v, false)
 	v.State, v.ended, v.until = state, m.revision, m.now
 	if v.copied { // a tombstone shares no body
 		v.Key, v.copyKey = v.copyKey, BodyKey{}
@@ -386,6 +412,32 @@ func (m *mailModel) end(b *modelBox, v *modelMessage, state MessageState) {
 	if old := b.tombstones(); len(old) > int(m.limits.Tombstones) {
 		m.forget(b, old[0])
 	}
+}
+
+func (b *modelBox) setBlocks(v *modelMessage, blocks bool) {
+	if v.blocks && !blocks {
+		b.heldUpTo = b.last
+	}
+	v.blocks = blocks
+}
+
+// diesAtExpiry reports whether a message is pending, and has failed or waited behind a failure.
+func (m *mailModel) diesAtExpiry(b *modelBox, v *modelMessage) bool {
+	pending := b.in(MessagePending)
+	first := slices.IndexFunc(pending, func(w *modelMessage) bool { return w.Strict || w.blocks })
+	isBehind := first >= 0 && pending[first].blocks && pending[first].Offset < v.Offset
+	return m.isReliable() && v.State == MessagePending && (v.retained || isBehind || v.Offset <= b.heldUpTo)
+}
+
+func (m *mailModel) kill(b *modelBox, v *modelMessage) {
+	m.ringAfterLoss(b, v)
+	b.setBlocks(v, false)
+	v.State, v.until, v.due = MessageDead, m.now+m.limits.DeadMS, 0
+	v.retained = m.isReliable()
+}
+
+func (m *mailModel) isOrdered(v *modelMessage) bool {
+	return m.isReliable() && !v.copied && !strings.HasPrefix(v.sender, SenderOwner)
 }
 
 // tombstones lists them from the oldest on.
@@ -407,9 +459,12 @@ func (m *mailModel) nack(c *Nack) mailAnswer {
 	if !m.known(b, c.Messages) {
 		return m.say(NoMessage, nil, MailResult{})
 	}
-	defer m.ringAfterStrict(b)()
+	defer m.ringAfterBarrier(b)()
 	var did MailResult
-	revision := m.revision
+	revision, limit := m.revision, m.limits.MaxAttempts
+	if !m.isReliable() {
+		limit = cmp.Or(limit, 5)
+	}
 	for _, v := range b.in(MessagePending) {
 		if !slices.Contains(c.Messages, v.ID) || c.Attempt != 0 && c.Attempt != v.Attempts+1 {
 			continue
@@ -419,17 +474,23 @@ func (m *mailModel) nack(c *Nack) mailAnswer {
 			revision = m.revision
 		}
 		v.Attempts++
-		if v.Attempts >= m.limits.MaxAttempts {
+		if c.GiveUp || limit != 0 && v.Attempts >= limit {
 			did.Dead++
-			m.ringAfterLoss(b, v)
-			v.State, v.until, v.due = MessageDead, m.now+m.limits.DeadMS, 0
+			m.kill(b, v)
 			continue
 		}
-		v.due = m.now + []uint64{0, 200, 400, 800}[v.Attempts]
+		v.due = m.now + min(30_000, uint64(100)<<min(v.Attempts, 20))
 		v.waiting = true
 		m.ring(b)
+		if m.isReliable() {
+			v.retained = true
+			b.setBlocks(v, v.Strict || m.isOrdered(v) && !c.Unordered)
+		}
+		if m.isReliable() && !v.copied {
+			b.heldUpTo = max(b.heldUpTo, v.Offset)
+		}
 	}
-	for dead := b.in(MessageDead); len(dead) > int(m.limits.Dead); dead = b.in(MessageDead) {
+	for dead := b.in(MessageDead); !m.isReliable() && len(dead) > int(m.limits.Dead); dead = b.in(MessageDead) {
 		m.expire(b, slices.MinFunc(dead, func(x, y *modelMessage) int { return cmp.Compare(x.until, y.until) }))
 	}
 	a := m.say(OK, b, did)
@@ -443,7 +504,7 @@ func (m *mailModel) requeue(c *Requeue) mailAnswer {
 	if v == nil || v.State != MessageDead {
 		return m.say(NoMessage, nil, MailResult{})
 	}
-	if m.full(b, uint64(v.Size)) {
+	if !v.retained && m.full(b, uint64(v.Size)) {
 		return m.say(MailboxFull, nil, MailResult{})
 	}
 	m.change(b)
@@ -453,7 +514,7 @@ func (m *mailModel) requeue(c *Requeue) mailAnswer {
 }
 
 func (m *mailModel) expire(b *modelBox, v *modelMessage) {
-	defer m.ringAfterStrict(b)()
+	defer m.ringAfterBarrier(b)()
 	m.change(b)
 	m.ringAfterLoss(b, v)
 	m.end(b, v, MessageExpired)
@@ -466,7 +527,14 @@ func (m *mailModel) age() {
 		if v == nil {
 			break
 		}
-		m.expire(b, v)
+		if !m.diesAtExpiry(b, v) {
+			m.expire(b, v)
+			continue
+		}
+		ring := m.ringAfterBarrier(b)
+		m.change(b)
+		m.kill(b, v)
+		ring()
 	}
 	for who, b := range m.boxes {
 		for _, v := range b.tombstones() {
@@ -540,6 +608,7 @@ func (m *mailModel) read(who Identity, after uint64, limit int, now uint64) Mess
 	for _, v := range b.in(MessagePending) {
 		switch {
 		case v.Offset <= after && v.Attempts == 0 || cut:
+		case v.until <= now && m.diesAtExpiry(b, v):
 		case v.until <= now:
 			overdue = append(overdue, v.Offset)
 		case v.due > now:
@@ -547,11 +616,12 @@ func (m *mailModel) read(who Identity, after uint64, limit int, now uint64) Mess
 		case len(p.Messages) >= limit:
 			cut = true
 		default:
-			p.Messages = append(p.Messages, v.Message)
-			p.Messages[len(p.Messages)-1].ExpiresInMS = v.until - now
+			shown := v.Message
+			shown.ExpiresInMS, shown.Blocking, shown.Ordered = v.until-now, v.blocks, m.isOrdered(v)
+			p.Messages = append(p.Messages, shown)
 			p.Next = max(p.Next, v.Offset)
 		}
-		if v.Strict {
+		if v.Strict || v.blocks {
 			last = v.Offset
 			break
 		}

@@ -25,6 +25,7 @@ type mailOracle struct {
 type mailbox struct {
 	open                bool // the registry knows the mailbox
 	made, last, changed uint64
+	heldUpTo            uint64         // messages up to this offset have failed, or have waited behind a failure
 	all                 []*mailMessage // sorted by offset
 	tombstones          []*mailMessage // ended messages that the registry remembers, the oldest first
 }
@@ -36,6 +37,8 @@ type mailMessage struct {
 	state           registry.MessageState // 0: it was queued again at another offset
 	kept            bool                  // the registry remembers the message
 	strict          bool
+	retained        bool   // it has failed under the rules for programs
+	blockedAt       uint64 // index of the entry from which it has held back later messages, or 0
 	deadline        uint64 // until, while it was pending
 	left            uint64 // index of the entry after which it was no longer pending, or 0
 	attempts        uint32
@@ -78,6 +81,44 @@ func (b *mailbox) countPending() (n int) {
 		}
 	}
 	return n
+}
+
+// isFull reports whether a mailbox refuses another message.
+func (b *mailbox) isFull() bool {
+	retained := slices.DeleteFunc(b.inState(registry.MessageDead), func(l *mailMessage) bool { return !l.retained })
+	return b.countPending()+len(retained) >= int(mailLimits.Messages)
+}
+
+// diesAtExpiry reports whether a pending message has failed, or has waited behind a failure.
+func (g *mailOracle) diesAtExpiry(b *mailbox, l *mailMessage) bool {
+	if !g.isReliable() || l.state != registry.MessagePending {
+		return false
+	}
+	if l.attempts > 0 || l.retained || l.offset <= b.heldUpTo {
+		return true
+	}
+
+	pending := b.inState(registry.MessagePending)
+	first := slices.IndexFunc(pending, func(m *mailMessage) bool { return m.strict || m.blockedAt != 0 })
+	return first >= 0 && pending[first].blockedAt != 0 && pending[first].offset < l.offset
+}
+
+// isReliable reports whether mail follows the rules for programs. The mail clients are no people.
+func (g *mailOracle) isReliable() bool { return g.w.oracle.rules >= registry.ReliableMailRules }
+
+// unblock is called for a message that is about to end or die.
+func (b *mailbox) unblock(l *mailMessage) {
+	if l.state == registry.MessagePending && l.blockedAt != 0 {
+		b.heldUpTo = b.last
+	}
+}
+
+func (g *mailOracle) makeDeadLetter(e *entry, b *mailbox, l *mailMessage) {
+	b.unblock(l)
+	l.state = registry.MessageDead
+	l.retained = g.isReliable()
+	l.until = g.cluster + mailLimits.DeadMS
+	l.left, l.over = e.index, e.index
 }
 
 func (b *mailbox) findMessage(id registry.MessageID) *mailMessage {
@@ -132,7 +173,7 @@ func (g *mailOracle) applySend(e *entry, c *registry.Send) mailAnswer {
 	if l := b.findMessage(c.Message); l != nil {
 		return g.makeAnswer(registry.Duplicate, g.w.oracle.revision, b, registry.MailResult{Message: l.message()})
 	}
-	if b.countPending() >= int(mailLimits.Messages) {
+	if b.isFull() {
 		return g.refuse(registry.MailboxFull)
 	}
 	if g.overMailQuota(len(c.Body.Data)) {
@@ -203,16 +244,27 @@ func (g *mailOracle) applyNack(e *entry, c *registry.Nack) mailAnswer {
 		}
 		if l.attempts++; l.attempts >= mailLimits.MaxAttempts {
 			did.Dead++
-			l.left = e.index
-			l.state, l.until, l.over = registry.MessageDead, g.cluster+mailLimits.DeadMS, e.index
+			g.makeDeadLetter(e, b, l)
 			continue
 		}
 		l.due = g.cluster + 200<<(l.attempts-1)
+		if g.isReliable() {
+			l.retained = true
+			l.blockedAt = cmp.Or(l.blockedAt, e.index)
+			b.heldUpTo = max(b.heldUpTo, l.offset)
+		}
 	}
-	for dead := b.inState(registry.MessageDead); len(dead) > int(mailLimits.Dead); dead = b.inState(registry.MessageDead) {
-		g.expireMessage(e, b, slices.MinFunc(dead, func(x, y *mailMessage) int { return cmp.Compare(x.until, y.until) }))
-	}
+	g.trimDead(e, b)
 	return g.makeAnswer(registry.OK, revision, b, did)
+}
+
+// trimDead expires the oldest dead letters beyond the limit, except for retained ones.
+func (g *mailOracle) trimDead(e *entry, b *mailbox) {
+	dead := slices.DeleteFunc(b.inState(registry.MessageDead), func(l *mailMessage) bool { return l.retained })
+	slices.SortStableFunc(dead, func(x, y *mailMessage) int { return cmp.Compare(x.until, y.until) })
+	for _, l := range dead[:max(0, len(dead)-int(mailLimits.Dead))] {
+		g.expireMessage(e, b, l)
+	}
 }
 
 func (g *mailOracle) applyRedeliver(c *registry.Redeliver) {
@@ -229,11 +281,11 @@ func (g *mailOracle) applyRequeue(e *entry, c *registry.Requeue) mailAnswer {
 	if l == nil || l.state != registry.MessageDead {
 		return g.refuse(registry.NoMessage)
 	}
-	if b.countPending() >= int(mailLimits.Messages) {
+	if !l.retained && b.isFull() {
 		return g.refuse(registry.MailboxFull)
 	}
 	revision := g.nextRevision(b)
-	again := &mailMessage{id: l.id, ttl: l.ttl, text: l.text, sender: l.sender, added: l.added, strict: l.strict}
+	again := &mailMessage{id: l.id, ttl: l.ttl, text: l.text, sender: l.sender, added: l.added, strict: l.strict, retained: l.retained}
 	l.state, l.kept = 0, false
 	g.appendMessage(e, b, again)
 	return g.makeAnswer(registry.OK, revision, b, registry.MailResult{Message: again.message()})
@@ -345,6 +397,7 @@ func (g *mailOracle) checkPendingCount(l *lease, told int) {
 
 // endMessage ends a message and remembers it as a tombstone.
 func (g *mailOracle) endMessage(e *entry, b *mailbox, l *mailMessage, state registry.MessageState) {
+	b.unblock(l)
 	l.state, l.until, l.left = state, g.cluster, cmp.Or(l.left, e.index)
 	if l.over == 0 || state == registry.MessageExpired {
 		l.over = e.index
@@ -374,6 +427,11 @@ func (g *mailOracle) expireMessage(e *entry, b *mailbox, l *mailMessage) {
 // entry.
 func (g *mailOracle) ageMessages(e *entry) {
 	for b, l := g.nextExpired(); l != nil; b, l = g.nextExpired() {
+		if g.diesAtExpiry(b, l) {
+			g.nextRevision(b)
+			g.makeDeadLetter(e, b, l)
+			continue
+		}
 		g.expireMessage(e, b, l)
 	}
 	idle := 0

@@ -50,11 +50,12 @@ func (g *mailOracle) checkPage(n *node, p *mailClient, page *registry.MessagePag
 	}
 	for _, l := range b.all {
 		if l.offset > after && l.offset <= upTo && l.sent <= reached {
-			g.checkUnread(n, page, l, now, reached)
+			g.checkUnread(n, b, page, l, now, reached)
 		}
-		if l.strict && l.sent <= reached && (l.left == 0 || l.left > reached) {
+		isBarrier := l.strict || l.blockedAt != 0 && l.blockedAt <= reached
+		if isBarrier && l.sent <= reached && (l.left == 0 || l.left > reached) {
 			if last > l.offset {
-				g.w.fail("promise 8: message %d was read while the strict message %d was pending", last, l.offset)
+				g.w.fail("promise 8: message %d was read while the strict or failed message %d was pending", last, l.offset)
 			}
 			return
 		}
@@ -108,7 +109,11 @@ func (n *node) readBody(key registry.BodyKey) []byte {
 
 // checkUnread checks a message that the page could hold. If it is not there, there must
 // be a reason.
-func (g *mailOracle) checkUnread(n *node, page *registry.MessagePage, l *mailMessage, now, reached uint64) {
+func (g *mailOracle) checkUnread(n *node, b *mailbox, page *registry.MessagePage, l *mailMessage, now, reached uint64) {
+	if l.deadline <= now && g.diesAtExpiry(b, l) {
+		return
+	}
+
 	expired := l.state == registry.MessageExpired && l.over <= reached || l.over == 0 && l.deadline <= now
 	read := slices.ContainsFunc(page.Messages, func(m registry.Message) bool { return m.Offset == l.offset })
 	switch gap := page.Gap; {
