@@ -224,6 +224,7 @@ func TestATicketCannotUseAnInstanceInItsIDSpace(t *testing.T) {
 					"heartbeat":     {"id": id, "epoch": epoch, "seq": 1},
 					"leave":         {"id": id, "epoch": epoch},
 					"ack":           {"id": id, "up_to": epoch + 100},
+					"rewind":        {"id": id},
 					"lookup":        {"ids": []string{id}},
 				} {
 					ann.request(op, members).refused(t, wire.CodeForbidden, "")

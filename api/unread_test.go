@@ -52,6 +52,7 @@ ws leave "id":"gone","epoch":$gone
 ws send "to":"box","body":"$text"
 ws ack "id":"eve","ids":$uuids
 ws nack "id":"eve","ids":$uuids
+ws rewind "id":"eve"
 ws watch "prefix":"$prefix"
 ws watch "id":$ids
 ws watch "service":"eve","after":$empty

@@ -27,6 +27,7 @@ const (
 	OpList          = "list"
 	OpJoin          = "join"   // registers a device and its memberships of rooms
 	OpMissed        = "missed" // asks for MissedMessages, which have this op too
+	OpRewind        = "rewind" // asks for the messages of a mailbox again, from the oldest
 )
 
 // Values of "op" in the frames that a server sends. OpOK and OpError answer a request; the

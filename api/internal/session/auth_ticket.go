@@ -16,7 +16,7 @@ import (
 // its members against the claims. A batch of heartbeats is left out, because it names no ids.
 var ticketOps = []string{
 	wire.OpRegister, wire.OpRegistrations, wire.OpJoin, wire.OpHeartbeat, wire.OpUpdate, wire.OpLeave,
-	wire.OpSend, wire.OpAck, wire.OpNack, wire.OpWatch, wire.OpLookup, wire.OpList,
+	wire.OpSend, wire.OpAck, wire.OpNack, wire.OpRewind, wire.OpWatch, wire.OpLookup, wire.OpList,
 }
 
 // refreshTicket answers a frame that brings the session's next ticket. Later frames are checked

@@ -20,7 +20,7 @@ type ownedLeases struct {
 	// session pushes the mail of these.
 	mailboxes    map[registry.Identity]*heldLease
 	dirty        []*heldLease    // leases whose mailbox may have messages to push
-	opened       []*heldLease    // leases whose mailbox was opened since the last takePending
+	opened       []*heldLease    // leases whose mailbox was opened or got credit since the last takePending
 	ended        []endedLease    // leases that have ended since the last takePending
 	mailListener *watch.Listener // for mailboxes; nil before the session's first lease
 	// readEpochs has the epoch under which the session last read a mailbox, for ids that
@@ -49,6 +49,7 @@ type heldLease struct {
 	endingRequests int32                 // requests of this session in flight that may end the lease
 	hasEnded       bool                  // the lease ended while endingRequests was not 0
 	dirty          bool                  // the lease is in ownedLeases.dirty
+	credit         *pushCredit           // nil before a rewind; only the writer sets the pointer, so it may read it without mu
 
 	// Only the writer uses the fields below.
 	pushedOffset uint64            // highest offset that was pushed

@@ -87,7 +87,7 @@ func (w *writer) pushMail(b []byte) (_ []byte, count int) {
 }
 
 // pushMailbox appends messages of one mailbox while there is room. It returns all as
-// true if no message is left to push.
+// true if no message is left to push, or the rest waits for credit.
 func (w *writer) pushMailbox(b []byte, lease *heldLease) (_ []byte, count int, all bool) {
 	limit := mailPageSize + len(lease.redelivered)
 	page, misses := w.readMailbox(lease, limit)
@@ -109,6 +109,9 @@ func (w *writer) pushMailbox(b []byte, lease *heldLease) (_ []byte, count int, a
 		}
 		if len(b) >= maxPushBytes || !w.admitPush() || !w.mayPush(b, int(m.Size)) {
 			return b, count, false
+		}
+		if !w.takeCredit(lease, page.DueMS) {
+			return b, count, true
 		}
 		start, n := len(b), 0
 		if b, n = w.pushMessage(b, lease, m); n > 0 {

@@ -28,8 +28,8 @@ type operation struct {
 	perform func(*session, context.Context, *call, *params.Members) (body any, then func(), err error)
 }
 
-// operations has the operations of a session by the op member of a frame. Four of them
-// have no perform, because beginRequest handles them: a heartbeat needs no goroutine,
+// operations has the operations of a session by the op member of a frame. Five of them
+// have no perform, because beginRequest handles them: a heartbeat and a rewind need no goroutine,
 // an unwatch may have the rid of its watch, and later frames must wait for an auth or a missed.
 var operations = map[string]operation{
 	wire.OpAuth:       {access.OpSession, nil},
@@ -41,6 +41,7 @@ var operations = map[string]operation{
 	wire.OpSend:       {access.OpSend, (*session).sendMessage},
 	wire.OpAck:        {access.OpAcknowledge, (*session).ackMessages},
 	wire.OpNack:       {access.OpAcknowledge, (*session).nackMessages},
+	wire.OpRewind:     {access.OpReceive, nil},
 	wire.OpWatch:      {access.OpWatch, (*session).openWatch},
 	wire.OpUnwatch:    {access.OpSession, nil}, // it names no namespace
 	wire.OpMissed:     {access.OpSession, nil},
@@ -116,6 +117,9 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 		return
 	case wire.OpHeartbeat:
 		c.renewDecoded(&q, f)
+		return
+	case wire.OpRewind:
+		c.beginRewind(&q, op.Operation, f)
 		return
 	case wire.OpList, wire.OpLookup:
 		if q.weight = max(weight, readWeight); !c.reserveWeight(q.weight - weight) {
@@ -319,8 +323,9 @@ func (c *session) sendMessage(ctx context.Context, q *call, f *params.Members) (
 }
 
 func (c *session) ackMessages(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
-	id := f.LeaseID("id")
-	acked, err := c.server.AckMessages(ctx, q.ns, id, c.leases.readEpoch(registry.Identity{NS: q.ns, ID: id}), f)
+	box := registry.Identity{NS: q.ns, ID: f.LeaseID("id")}
+	acked, err := c.server.AckMessages(ctx, box.NS, box.ID, c.leases.readEpoch(box), f)
+	c.leases.creditAcks(box, acked.Acked)
 	return acked, nil, err
 }
 

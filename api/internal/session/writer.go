@@ -34,6 +34,7 @@ type writer struct {
 	writeDeadline time.Time                // the write deadline of conn
 	redeliveries  map[*heldLease]time.Time // when mailboxes have a nacked message due
 	lost          []endedLease             // leases whose lost frame is still to be pushed
+	rewinds       []rewind                 // see answerRewinds
 	queuedWatches []*watcher               // watches that may have events
 	postponed     []*watcher               // see postponeWatch
 	blocked       []*watcher               // watches that wait for the window, in the order of their turns
@@ -126,6 +127,7 @@ func (w *writer) handleWakeups(why uint32) {
 // returns false when the session has closed.
 func (w *writer) writeFrames() (open bool) {
 	w.runTasks()
+	w.answerRewinds()
 	out, closing := w.takePending()
 	if closing == nil {
 		w.appendPushed(&out)
