@@ -666,7 +666,7 @@ async function shutDown(server, connections, grace) {
 }
 
 // src/node/index.ts
-import { Failure, RollcallError as RollcallError4 } from "@rollcall/client";
+import { Failure, GiveUp, RollcallError as RollcallError4 } from "@rollcall/client";
 
 // src/node/ticket.ts
 import { createPrivateKey, KeyObject, sign } from "node:crypto";
@@ -733,6 +733,7 @@ async function importWS() {
 }
 export {
   Failure,
+  GiveUp,
   RollcallError4 as RollcallError,
   connectFromEnv,
   signTicket

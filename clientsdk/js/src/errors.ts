@@ -1,4 +1,4 @@
-import { ownReason, textOf } from './reason.js';
+import { givesUp, ownReason, textOf } from './reason.js';
 import type { Problem } from './wire.js';
 
 /** A refusal by the server, or a failure of the client. */
@@ -30,6 +30,16 @@ export class Failure extends Error {
 
   /** @internal */
   get [ownReason](): boolean {
+    return true;
+  }
+}
+
+/** A listener throws this if no retry can help. The message then becomes a dead letter at once, and the later ones continue. */
+export class GiveUp extends Failure {
+  override name = 'GiveUp';
+
+  /** @internal */
+  get [givesUp](): boolean {
     return true;
   }
 }

@@ -1,8 +1,8 @@
 import { extend } from './copy.js';
 import type { Listener } from './emitter.js';
-import { hasCode, isGone, RollcallError } from './errors.js';
+import { RollcallError } from './errors.js';
 import { stopwatch } from './machine.js';
-import { describe, fitReason } from './reason.js';
+import { maxRemembered, Receipts } from './receipts.js';
 import type { Session } from './session.js';
 import type { Socket } from './socket.js';
 import { after, inNewTask } from './time.js';
@@ -24,8 +24,6 @@ export type Router = (room: string | undefined, waiting: number, strict: boolean
 
 type Delivery = Mail & { age: () => number };
 
-const maxRemembered = 10_000; // messages that wait, and ids of handled ones; a mailbox holds as many
-const maxAckIDs = 1000;
 const listenerWait = 3000; // for the application to add the listener of a strict message
 const maxBusy = 50; // ms of handling, after which heartbeats and acks get a turn
 
@@ -38,12 +36,11 @@ export class Inbox {
 
   #session: Session;
   #route: Router;
-  #mailbox: { id: string; epoch: number } | undefined;
+  #receipts: Receipts;
   #waiting = new Map<string, Delivery>(); // in order, including the one that is being handled
   #handled = new Set<string>();
-  #unacked = new Set<string>();
   #handling: Promise<void> | undefined;
-  #acking: Promise<void> | undefined;
+  #rewinds = 0; // without a response; the pushes before that may be ahead of a failed message
   #current: string | undefined; // the last message that handlers got
   #blocker: Delivery | undefined; // the strict message that holds back the mailbox
   #reported: string | undefined; // the last blocker that had no listener
@@ -54,15 +51,21 @@ export class Inbox {
   constructor(session: Session, route: Router) {
     this.#session = session;
     this.#route = route;
+    this.#receipts = new Receipts(session);
   }
 
   receive(mail: Mail, id: string, epoch: number): void {
-    this.#mailbox = { id, epoch };
-    if (this.#handled.has(mail.id)) return this.#ack(mail.id);
+    this.#receipts.mailbox = { id, epoch };
+    if (this.#rewinds > 0) return;
+    if (this.#handled.has(mail.id)) return this.#receipts.ack(mail);
 
     const delivery = extend(mail, { age: stopwatch() });
     this.#waiting.set(mail.id, delivery);
-    if (this.#waiting.size > maxRemembered) this.#drop(this.#waiting.values().next().value as Delivery);
+    if (this.#waiting.size > maxRemembered) {
+      const oldest = this.#waiting.values().next().value as Delivery;
+      if (oldest.ordered) return void this.#rewind();
+      this.#drop(oldest);
+    }
 
     // A later message shows that the blocker has ended, for example because its sender has cancelled it.
     if (mail.strict) this.#blocker = delivery;
@@ -86,13 +89,13 @@ export class Inbox {
     this.#closed = true;
     this.#watchBlocker();
     await this.#handling;
-    await this.#acking;
+    await this.#receipts.sending;
   }
 
   /** Waits for the current message, and acknowledges it on the socket of a session that has closed. */
   async finish(socket: Socket): Promise<void> {
     await this.#handling;
-    if (this.#current && this.#handled.has(this.#current)) await socket.call({ op: 'ack', ...this.#mailbox, ids: [this.#current] });
+    if (this.#current && this.#handled.has(this.#current)) await socket.call({ op: 'ack', ...this.#receipts.mailbox, ids: [this.#current] });
   }
 
   #next(): [Delivery, Listener<Message>[]] | undefined {
@@ -114,7 +117,8 @@ export class Inbox {
         await this.#handle(mail, handlers);
       } catch (error) {
         this.#session.report(error);
-        void this.#settle('nack', { ids: [mail.id], attempt: mail.attempts + 1, reason: fitReason(describe(error)) });
+        this.#receipts.nack(mail, error);
+        if (mail.ordered) void this.#rewind();
       }
       this.#waiting.delete(mail.id);
 
@@ -143,7 +147,7 @@ export class Inbox {
 
     this.#reported = mail.id;
     const name = `the strict message ${mail.id}${mail.from && ` from ${mail.from}`}${mail.service ? ` to ${mail.service}` : ''}`;
-    this.#session.report(new RollcallError('no_listener', `${name} has no listener, and holds back all later messages for ${this.#mailbox?.id}: ${advice}`));
+    this.#session.report(new RollcallError('no_listener', `${name} has no listener, and holds back all later messages for ${this.#receipts.mailbox?.id}: ${advice}`));
   }
 
   #isUnheard(mail: Delivery): boolean {
@@ -160,7 +164,7 @@ export class Inbox {
     }
     this.#handled.add(mail.id);
     if (this.#handled.size > maxRemembered) this.#handled.delete(this.#handled.values().next().value as string);
-    this.#ack(mail.id);
+    this.#receipts.ack(mail);
   }
 
   #drop({ id, service }: Mail): void {
@@ -168,26 +172,16 @@ export class Inbox {
     if (service) this.onDrop?.(service);
   }
 
-  #ack(id: string): void {
-    this.#unacked.add(id);
-    this.#acking ??= this.#sendAcks();
-  }
+  /** Forgets the waiting messages. Once the cluster has the acks and nacks so far, the node pushes those again that are still pending. */
+  async #rewind(): Promise<void> {
+    this.#waiting.clear();
+    this.#rewinds++;
+    await this.#receipts.sending;
 
-  async #sendAcks(): Promise<void> {
-    do {
-      const ids = [...this.#unacked].slice(0, maxAckIDs);
-      for (const id of ids) this.#unacked.delete(id);
-      await this.#settle('ack', { ids });
-    } while (this.#unacked.size > 0);
-    this.#acking = undefined;
-  }
-
-  async #settle(op: string, fields: object): Promise<void> {
     try {
-      await this.#session.request({ op, ...this.#mailbox, ...fields });
+      await this.#session.request({ op: 'rewind', id: this.#receipts.mailbox?.id }, { accept: () => this.#rewinds-- });
     } catch (error) {
-      // The next lease gets the message again if it is still pending.
-      if (!isGone(error) && !hasCode(error, 'message_not_found') && !this.#session.closed) this.#session.report(error);
+      if (!this.#session.closed) this.#session.report(error);
     }
   }
 }

@@ -1,5 +1,5 @@
 export { connect } from './client.js';
-export { Failure, RollcallError } from './errors.js';
+export { Failure, GiveUp, RollcallError } from './errors.js';
 
 export type { Client, ClientEvents, Count, ListFilter, Registration, WatchFilter } from './client.js';
 export type { LeaseUpdate } from './desired.js';

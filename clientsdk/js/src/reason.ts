@@ -3,6 +3,8 @@
 
 /** Marks a Failure. Unlike a class, it is the same in each bundle of this package. */
 export const ownReason = Symbol.for('rollcall.Failure');
+/** Marks a GiveUp in the same way. */
+export const givesUp = Symbol.for('rollcall.GiveUp');
 
 const maxReason = 256; // bytes
 const identifier = /^[A-Za-z_$][\w$]{0,63}$/;

@@ -172,6 +172,8 @@ export interface Mail {
   attempts: number;
   /** The node holds back all later messages until this one has ended. */
   strict?: boolean;
+  /** A nack of this message holds back the later ones. */
+  ordered?: boolean;
   expires_in_ms?: number;
   service?: string;
 }

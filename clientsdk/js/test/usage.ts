@@ -1,5 +1,5 @@
 // Compiled against the installed package, to check its types. It does not run.
-import { connect, type Lock, type Person, RollcallError } from '@rollcall/client';
+import { connect, GiveUp, type Lock, type Person, RollcallError } from '@rollcall/client';
 import { connectFromEnv, signTicket } from '@rollcall/client/node';
 
 declare const url: string, friendIds: string[], input: HTMLInputElement;
@@ -14,6 +14,7 @@ input.oninput = () => room.flag('typing', 3000);
 me.follow(friendIds, (f) => dot(f.owner, f.online, f.lastSeen));
 
 me.on('message', (message) => message.sentAt.getTime());
+me.on('message', () => Promise.reject(new GiveUp('unknown command', { cause: 7 })));
 me.on('error', (error) => error instanceof RollcallError && error.problem?.field);
 me.watch({ service: 'web' }, (event) => (event.type === 'snapshot' ? event.leases : event.lease));
 // @ts-expect-error: no such event

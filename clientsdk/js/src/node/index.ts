@@ -6,7 +6,7 @@ import { type Endpoint, parseEndpoints, type WS } from './endpoint.js';
 import { Requests, type RequestOptions, type Response } from './request.js';
 import { serve, type ServeOptions, type ServerSource } from './serve.js';
 
-export { Failure, RollcallError } from '@rollcall/client';
+export { Failure, GiveUp, RollcallError } from '@rollcall/client';
 export { signTicket } from './ticket.js';
 export type { RequestOptions, Response } from './request.js';
 export type { ServeOptions } from './serve.js';
