@@ -38,6 +38,7 @@ type cluster struct {
 	mail     map[string]*modelMailbox
 	sent     chan struct{} // closed and replaced when a mailbox has changed
 	attempts uint32        // nacks after which a message becomes a dead letter; 0 means modelAttempts
+	ordered  bool          // new messages are those of a program: a nack holds back the later ones, and no count of nacks kills them
 	refusing bool          // acks and nacks that name messages are refused
 	nodes    map[string]*modelNode
 	hits     []hit

@@ -258,12 +258,15 @@ func ExampleClient_Inbox() {
 
 	book := func(ctx context.Context, invoice int) error { return ctx.Err() }
 
-	err := client.Inbox(ctx, lease, clientsdk.InboxConfig{Workers: 4}, func(ctx context.Context, m clientsdk.Received) error {
+	err := client.Inbox(ctx, lease, clientsdk.InboxConfig{}, func(ctx context.Context, m clientsdk.Received) error {
 		var order struct{ Invoice int }
 		if err := m.Decode(&order); err != nil {
-			return err
+			return err // a dead letter at once
 		}
-		return book(ctx, order.Invoice)
+		if order.Invoice <= 0 {
+			return clientsdk.GiveUp(errors.New("the order has no invoice")) // likewise
+		}
+		return book(ctx, order.Invoice) // retried after an error
 	})
 	log.Print(err)
 }

@@ -14,7 +14,7 @@ import (
 
 // InboxConfig has the limits of an inbox.
 type InboxConfig struct {
-	Workers int           // limit of messages that are handled at the same time (default 1, which handles them one after another)
+	Workers int           // limit of messages that are handled at the same time (default 1); several workers keep no order
 	Batch   int           // limit of messages that were read and are not acknowledged yet (default 100, at most 1,000); each has up to 64 KiB. By default up to 1,000 smaller ones that a session has pushed may wait besides
 	Wait    time.Duration // how long one request waits for new messages (default 20 s, at most 5 minutes); see also Config.LowTraffic
 
@@ -40,14 +40,22 @@ func (c InboxConfig) withDefaults() (InboxConfig, error) {
 // also handles messages that were sent during earlier epochs. It returns when ctx ends or
 // the lease is lost for good.
 //
-// Handling begins in the order of the offsets. If handler returns nil, the message is
-// acknowledged. It can come again only if the acknowledgement does not arrive, so each
-// message is handled at least once. If handler returns an error, panics or calls
-// runtime.Goexit, the message is nacked and comes again later. The reason is the text
-// of the error, as for [Lease.LeaveFailed], or the place of the panic. After
-// too many failures it becomes a dead letter. An inbox never handles a message in two
-// workers at the same time. A mailbox should have only one inbox. A message whose TTL
-// runs out before its turn is neither handled nor acknowledged.
+// If handler returns nil, the message is acknowledged. It can come again only if the
+// acknowledgement does not arrive, so each message is handled at least once. Acks and nacks are
+// retried through any outage. A message whose TTL runs out before its turn is neither handled
+// nor acknowledged.
+//
+// If handler returns an error, panics or calls runtime.Goexit, the message is nacked and comes
+// again after a pause, until its TTL is over. Then it becomes a dead letter. An error of [GiveUp]
+// or [Received.Decode] makes it one at once. The reason is the text of the error, as for
+// [Lease.LeaveFailed], or the place of the panic.
+//
+// With one worker, messages are handled in the order of their offsets, and a failed message holds
+// back the later ones. Messages from tickets and to services hold nothing back, and neither do the
+// messages in a person's mailbox: see [wire.Message]. With several workers, later messages pass
+// a failed one, but no two workers have the same message.
+//
+// A mailbox is no work queue. It should have only one inbox, and a second process cannot share it.
 //
 // The handler is called only while the lease is certainly held ([Lease.Valid]). If another
 // process takes the id, it gets the messages too, so the context of the handler ends with
@@ -119,20 +127,22 @@ type inbox struct {
 	cancelRequest context.CancelCauseFunc // cancels the request for messages; nil if there is none
 	recent        map[string]settlement   // by id: messages that were settled since the request for messages was sent
 	handled       []handledMessage        // messages to settle; they are in busy too, which Batch limits
-	revision      uint64                  // of the last acknowledged or given back message
+	revision      uint64                  // that a node needs to serve a request: of the last ack or nack, or of the lease
 	rewind        uint64                  // the lowest offset to read again; 0 if there is none
 	pushes        pushState
+	order         orderState
 }
 
 // restart returns an inbox that begins with the oldest message of the mailbox. It takes
 // over the messages that were handled and not settled yet, so that they are settled and not
-// handled again.
+// handled again. It reads from a node that has the lease, and so the acks of all earlier epochs.
 func (b *inbox) restart() *inbox {
 	n := &inbox{
 		client: b.client, lease: b.lease, id: b.lease.ID(), config: b.config, handle: b.handle, gap: b.gap,
 		work: make(chan delivery), room: make(chan struct{}, 1), ready: make(chan struct{}, 1),
 		closing: make(chan struct{}), pushReady: make(chan struct{}, 1), busy: map[string]uint64{}, recent: map[string]settlement{},
-		handled: b.handled, revision: b.revision, maxQueued: b.maxQueued, followsTTL: b.followsTTL,
+		handled: b.handled, order: b.order, revision: max(b.revision, b.lease.Revision()),
+		maxQueued: b.maxQueued, followsTTL: b.followsTTL,
 	}
 	if b.client.meter.quality().P95 > lanRoundTrip {
 		n.pager.ItemBytes = guessedMessageSize

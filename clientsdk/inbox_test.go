@@ -453,6 +453,7 @@ func TestInboxReadsNothingOlderThanWhatItSettled(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		l := b.register(t, nil)
 		b.post(t, 1)
+		first := fmt.Sprintf("after=0&limit=100&min_revision=%d&wait_ms=20000", l.Revision())
 		asked := new(journal[string])
 		b.seen = func(r *http.Request) {
 			if r.Method == http.MethodGet {
@@ -463,8 +464,8 @@ func TestInboxReadsNothingOlderThanWhatItSettled(t *testing.T) {
 		pass(time.Minute)
 		list := asked.all()
 		want := fmt.Sprintf("after=1&limit=100&min_revision=%d&wait_ms=20000", b.revision)
-		if list[0] != "after=0&limit=100&wait_ms=20000" || list[len(list)-1] != want {
-			t.Errorf("asked %q, want in the end %q", list, want)
+		if list[0] != first || list[len(list)-1] != want {
+			t.Errorf("got the queries %q, want %q at first and %q in the end", list, first, want)
 		}
 		stop()
 		<-ended

@@ -57,6 +57,16 @@ func (b *inbox) receivePush(p *push) {
 	b.queuePushed(p.link, p.message, p.read)
 }
 
+// noteEarlierPushes records how far a link had pushed before the inbox began. It does not push those
+// messages again, and a request does not show them while a failed message holds them back.
+func (b *inbox) noteEarlierPushes(l *transport.Link, last uint64) {
+	epoch := b.lease.Epoch()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.pushes.follow(l, epoch)
+	b.pushes.last = max(b.pushes.last, last)
+}
+
 // queuePushed stores a pushed message if there is room for it.
 func (b *inbox) queuePushed(l *transport.Link, m wire.Message, read transport.ReadTime) {
 	epoch := b.lease.Epoch()
@@ -76,7 +86,7 @@ func (b *inbox) queuePushed(l *transport.Link, m wire.Message, read transport.Re
 	}
 	// A nacked message leaves no hole by which it would be missed. The mailbox limits their number.
 	hasRoom := len(p.queue) < b.config.Batch || len(p.queue) < b.maxQueued && p.bytes < b.config.Batch*wire.MaxMessage
-	if hasRoom || m.Attempts > 0 {
+	if (hasRoom || m.Attempts > 0) && !b.order.holdsBack(&m) {
 		p.queue, p.bytes, p.read = append(p.queue, m), p.bytes+bodySize(&m), read
 	}
 	notify.Wake(b.pushReady)
@@ -106,6 +116,7 @@ func (b *inbox) nextPage(ctx context.Context, r *readPosition) (*wire.MessagesPa
 	page, err := b.requestPage(ctx, query)
 	if l != nil && err == nil {
 		b.noteAsked(l, page)
+		b.skipEnded(ctx, page)
 	}
 	return page, err
 }
@@ -139,6 +150,22 @@ func (b *inbox) noteAsked(l *transport.Link, page *wire.MessagesPage) {
 	if p := &b.pushes; p.link == l {
 		p.knowsEnd = p.knowsEnd || len(page.Messages) == 0
 		p.stalled = p.stalled || p.quiet && len(page.Messages) > 0 && page.Next > p.last
+	}
+}
+
+// skipEnded moves the end of an empty page behind pushed messages that have ended since the inbox forgot them.
+// Otherwise the reader would poll for them until a new message comes. An empty page does not tell them
+// from messages that are held back, so this waits for a heartbeat that reports an empty mailbox.
+func (b *inbox) skipEnded(ctx context.Context, page *wire.MessagesPage) {
+	b.mu.Lock()
+	last := b.pushes.last
+	b.mu.Unlock()
+	if len(page.Messages) > 0 || page.Next >= last || b.lease.Pending() > 0 {
+		return
+	}
+
+	if box, err := b.client.Mailbox(ctx, b.id); err == nil && box.Pending == 0 {
+		page.Next = max(page.Next, min(last, box.LastOffset))
 	}
 }
 
@@ -228,10 +255,11 @@ func (b *inbox) takePushes(after uint64) (page *wire.MessagesPage, behind bool) 
 		after = max(after, p.oldest-1)
 	}
 	page = &wire.MessagesPage{Next: after}
-	if b.rewind != 0 {
+	if b.isInterrupted() {
 		return page, true
 	}
 
+	b.dropLateRetries(after)
 	behind = p.behind && (len(p.queue) == 0 || p.queue[0].Offset != after+1)
 	if behind {
 		p.queue = slices.DeleteFunc(p.queue, func(m wire.Message) bool { return m.Offset <= after && m.Attempts == 0 })

@@ -261,13 +261,13 @@ func TestWhatIsSettledLeavesTheQueue(t *testing.T) {
 }
 
 func TestAckInALaterEpochCoversTheCopyOfAMessage(t *testing.T) {
-	acked := func(context.Context, uint64, []handledMessage) (uint64, error) { return 1, nil }
 	page := []wire.Message{{ID: "a", Offset: 2}}
 
 	for epoch, want := range map[uint64]int{7: 0, 8: 1} { // within one epoch, only a requeue repeats an id
 		b := &inbox{client: &Client{transport: new(transport.Client)}, lease: &Lease{hold: heldLease{epoch: 8}}, busy: map[string]uint64{"a": 1}, recent: map[string]settlement{}}
 		b.pushes.queue = slices.Clone(page)
-		b.settleSome(t.Context(), []handledMessage{{message: wire.Message{ID: "a", Offset: 1}, epoch: epoch}}, acked)
+		b.handled = []handledMessage{{message: wire.Message{ID: "a", Offset: 1}, epoch: epoch}}
+		b.recordSettled(b.handled, 1, nil)
 
 		fresh, all := b.takeNewMessages(page)
 		if len(b.pushes.queue) != want || len(fresh) != want || all != (want == 1) {

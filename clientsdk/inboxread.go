@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/lib/transfer"
 )
 
@@ -30,7 +31,7 @@ const (
 var emptyPause = transport.Retry{Base: 50 * time.Millisecond, Max: time.Second}
 
 // errReadAgain cancels the request for messages, so that the reader goes back to a message
-// that could not be settled, or to the pushes of the session.
+// that it has forgotten, or to the pushes of the session.
 var errReadAgain = errors.New("the inbox goes back to an earlier message")
 
 // readPosition says how far an inbox has read its mailbox.
@@ -41,6 +42,8 @@ type readPosition struct {
 	begun  bool   // at least one request was answered
 	stuck  bool   // the last page had only messages that the inbox holds already
 	epoch  uint64 // the lease's epoch when the reader began to wait for the last page
+
+	retrying bool // the last page ended with a message that holds back the later ones
 
 	asked   time.Duration // the pause that the last answer asked for
 	denials transport.Denials
@@ -55,6 +58,9 @@ func (b *inbox) readMessages(ctx context.Context) error {
 			return err
 		}
 		if err := b.awaitRoom(ctx, 0); err != nil {
+			return err
+		}
+		if err := b.awaitResume(ctx, &r); err != nil {
 			return err
 		}
 		b.goBack(&r)
@@ -82,8 +88,8 @@ func (b *inbox) readMessages(ctx context.Context) error {
 	}
 }
 
-// goBack makes the reader read a message again that could not be settled. It has to request
-// the message, because a session pushes it only once.
+// goBack makes the reader read the messages again that the inbox has forgotten. It has to request
+// them, because a session may have pushed them already.
 func (b *inbox) goBack(r *readPosition) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -91,6 +97,28 @@ func (b *inbox) goBack(r *readPosition) {
 		r.after, b.rewind = min(r.after, b.rewind-1), 0
 		b.pushes.behind = true
 	}
+}
+
+// requestReread tells the reader to go back to the message at offset. The caller holds the
+// lock.
+func (b *inbox) requestReread(offset uint64) {
+	if b.rewind == 0 || offset < b.rewind {
+		b.rewind = offset
+	}
+	b.interruptReader()
+}
+
+// interruptReader ends the reader's wait for a response or a push. The caller holds the lock.
+func (b *inbox) interruptReader() {
+	if b.cancelRequest != nil {
+		b.cancelRequest(errReadAgain)
+	}
+	notify.Wake(b.pushReady)
+}
+
+// isInterrupted reports whether the reader must not fetch the next page yet. The caller holds the lock.
+func (b *inbox) isInterrupted() bool {
+	return b.rewind != 0 || b.order.halted
 }
 
 // awaitRoom waits until the workers may get another message. unpassed is the number of held messages
@@ -118,7 +146,7 @@ func (b *inbox) requestPage(ctx context.Context, query MessagesQuery) (*wire.Mes
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	b.mu.Lock()
-	if b.rewind != 0 {
+	if b.isInterrupted() {
 		b.mu.Unlock()
 		return nil, errReadAgain
 	}
@@ -175,6 +203,7 @@ func (b *inbox) passToWorkers(ctx context.Context, r *readPosition, page *wire.M
 			return err
 		}
 		r.after = max(r.after, m.Offset)
+		r.retrying = b.isRetry(&m)
 		select {
 		case b.work <- delivery{m, b.read, r.epoch}:
 		case <-ctx.Done():
@@ -197,7 +226,7 @@ func (b *inbox) passToWorkers(ctx context.Context, r *readPosition, page *wire.M
 // takeNewMessages returns the messages of a page that the inbox does not hold yet, and marks
 // them as held. A dead letter that was requeued has the same id and a higher offset. If the
 // inbox still holds its earlier delivery, it has to wait until that is settled, and all is false.
-// The same goes for a message that may be a copy of an acknowledged one: see noteAckedCopy.
+// The same goes for a message that may be a copy of a finished one: see noteEndedCopy.
 func (b *inbox) takeNewMessages(page []wire.Message) (fresh []wire.Message, all bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

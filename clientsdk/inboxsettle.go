@@ -29,62 +29,62 @@ func (b *inbox) settleHandled(ctx context.Context) {
 	}
 }
 
-// settleNow settles handled messages until none is left or ctx ends.
+// settleNow settles handled messages in the order of their handling, until none is left or ctx ends.
 func (b *inbox) settleNow(ctx context.Context) {
-	var rest []handledMessage // were not settled before ctx ended
-	for len(rest) == 0 {
-		b.mu.Lock()
-		batch := b.handled
-		b.handled = nil
-		b.mu.Unlock()
-		if len(batch) == 0 {
+	for {
+		some, settle := b.nextToSettle()
+		if len(some) == 0 {
 			return
 		}
 
-		done := slices.DeleteFunc(slices.Clone(batch), func(v handledMessage) bool { return v.err != nil })
-		if len(done) > 0 && !b.settleSome(ctx, done, b.ackMessages) {
-			rest = done
+		revision, err := b.retrySettling(ctx, some, settle)
+		if err != nil && ctx.Err() != nil {
+			return
 		}
-		for _, v := range batch {
-			if v.err != nil && !b.settleSome(ctx, []handledMessage{v}, b.nackMessage) {
-				rest = append(rest, v)
-			}
+		if err != nil {
+			b.client.log.Warn("messages could not be acknowledged or nacked, and will be handled again",
+				"id", b.id, "messages", len(some), "first", some[0].message.ID, "error", err)
 		}
+		b.recordSettled(some, revision, err)
 	}
-
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.handled = append(rest, b.handled...)
 }
 
-// settleSome settles messages with one request, which it repeats until there is a final
-// answer. Then it makes room for new messages. It returns false if ctx ended first.
-func (b *inbox) settleSome(ctx context.Context, some []handledMessage, settle settleFunc) bool {
-	revision, err := b.retrySettling(ctx, some, settle)
-	if err != nil && ctx.Err() != nil {
-		return false
+// nextToSettle returns the first handled messages that fit into one request: one failed message, or
+// all up to the next failed one. They stay in b.handled until recordSettled.
+func (b *inbox) nextToSettle() ([]handledMessage, settleFunc) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch failed := slices.IndexFunc(b.handled, func(v handledMessage) bool { return v.err != nil }); failed {
+	case -1:
+		return b.handled, b.ackMessages
+	case 0:
+		return b.handled[:1], b.nackMessage
+	default:
+		return b.handled[:failed], b.ackMessages
 	}
-	if err != nil {
-		b.client.log.Warn("messages could not be acknowledged or nacked, and will be handled again",
-			"id", b.id, "messages", len(some), "first", some[0].message.ID, "error", err)
-	}
+}
+
+// recordSettled takes the final response for the messages of nextToSettle, and makes room for new ones.
+func (b *inbox) recordSettled(some []handledMessage, revision uint64, refusal error) {
 	epoch := b.lease.Epoch()
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.handled = slices.Clone(b.handled[len(some):]) // frees the bodies of the settled messages
+	if refusal != nil {
+		b.forgetUnsettled(some)
+		return
+	}
+
 	b.revision = max(b.revision, revision)
 	for _, v := range some {
 		delete(b.busy, v.message.ID)
-		switch {
-		case err != nil:
-			b.requestReread(v.message.Offset)
-		case v.err == nil && v.epoch != epoch:
-			b.noteAckedCopy(&v.message)
-		default:
+		if v.isFinished() && v.epoch != epoch {
+			b.noteEndedCopy(&v.message)
+		} else {
 			b.noteSettled(&v)
 		}
 	}
 	notify.Wake(b.room)
-	return true
 }
 
 // settlement says which deliveries of a message are settled. The same id can come again:
@@ -105,7 +105,7 @@ func (s settlement) covers(m *wire.Message) bool {
 // page or a push that was already on its way. The caller holds the lock.
 func (b *inbox) noteSettled(v *handledMessage) {
 	s := settlement{offset: v.message.Offset, minNewAttempts: v.message.Attempts + 1}
-	if v.err == nil {
+	if v.isFinished() {
 		s.minNewAttempts = math.MaxUint32
 	}
 	if b.cancelRequest != nil {
@@ -116,24 +116,12 @@ func (b *inbox) noteSettled(v *handledMessage) {
 	})
 }
 
-// noteAckedCopy is noteSettled for an acknowledged message that was read in an earlier epoch. Each epoch gets
-// a copy of its owner's pending messages, with the same id and a higher offset. The ack has ended that copy
+// noteEndedCopy is noteSettled for a finished message that was read in an earlier epoch. Each epoch gets a
+// copy of its owner's pending messages, with the same id and a higher offset. The ack or nack has ended that copy
 // too, but it may be on its way already. The caller holds the lock.
-func (b *inbox) noteAckedCopy(m *wire.Message) {
+func (b *inbox) noteEndedCopy(m *wire.Message) {
 	b.recent[m.ID] = settlement{offset: m.Offset, minNewAttempts: math.MaxUint32, copied: true}
 	b.pushes.queue = slices.DeleteFunc(b.pushes.queue, func(queued wire.Message) bool { return queued.ID == m.ID })
-}
-
-// requestReread tells the reader to go back to the message at offset. The caller holds the
-// lock.
-func (b *inbox) requestReread(offset uint64) {
-	if b.rewind == 0 || offset < b.rewind {
-		b.rewind = offset
-	}
-	if b.cancelRequest != nil {
-		b.cancelRequest(errReadAgain)
-	}
-	notify.Wake(b.pushReady)
 }
 
 // settleFunc acknowledges messages or gives them back, in the name of an epoch.
@@ -159,7 +147,7 @@ func (b *inbox) retrySettling(ctx context.Context, some []handledMessage, settle
 			if !notify.Closed(b.lease.done) {
 				continue
 			}
-			if h := b.lease.currentHold(); h.takenByOther() != nil || some[0].err != nil {
+			if h := b.lease.currentHold(); h.takenByOther() != nil || !some[0].isFinished() {
 				return 0, ErrNotHeld
 			}
 			epoch = 0 // see ackMessages
@@ -201,11 +189,18 @@ func (b *inbox) ackMessages(ctx context.Context, epoch uint64, some []handledMes
 	return acked.Revision, nil
 }
 
+// nackMessage nacks the only message in some. Epoch 0 is as for ackMessages.
 func (b *inbox) nackMessage(ctx context.Context, epoch uint64, some []handledMessage) (uint64, error) {
 	v := some[0]
-	nacked, err := b.client.Nack(ctx, b.id, wire.Nack{
-		Epoch: epoch, IDs: []string{v.message.ID}, Attempt: v.message.Attempts + 1, Reason: v.err.Error(),
-	})
+	nack := wire.Nack{
+		Epoch:     epoch,
+		IDs:       []string{v.message.ID},
+		Attempt:   v.message.Attempts + 1,
+		Reason:    v.err.Error(),
+		GiveUp:    v.isGivenUp(),
+		Unordered: b.config.Workers > 1,
+	}
+	nacked, err := b.client.nack(ctx, b.id, nack, epoch == 0)
 	if err != nil {
 		return 0, err
 	}

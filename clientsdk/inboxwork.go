@@ -2,6 +2,7 @@ package clientsdk
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -22,8 +23,8 @@ type delivery struct {
 // mayHandle waits until the lease is certainly held, and reports whether the message still has time then.
 // If this machine's clock leaves that open, it asks the cluster.
 func (b *inbox) mayHandle(ctx context.Context, d *delivery) bool {
-	if b.lease.awaitValid(ctx, 0) != nil {
-		return false // the inbox ends as well
+	if b.lease.awaitValid(ctx, 0) != nil || ctx.Err() != nil {
+		return false // the inbox ends, and may have ignored the failure of an earlier message
 	}
 	ttl, clock := time.Duration(d.message.ExpiresInMS)*time.Millisecond, b.client.clock
 	if ttl == 0 || clock.Since(d.read.Earliest) < ttl {
@@ -63,6 +64,17 @@ type handledMessage struct {
 	epoch   uint64 // copied from delivery.epoch
 }
 
+// isGivenUp reports whether the handler wants the message to become a dead letter.
+func (v *handledMessage) isGivenUp() bool {
+	_, ok := errors.AsType[*giveUpError](v.err)
+	return ok
+}
+
+// isFinished reports whether the message is not to be retried.
+func (v *handledMessage) isFinished() bool {
+	return v.err == nil || v.isGivenUp()
+}
+
 // handleMessages handles one message after another. It waits while the lease is not
 // certainly held, because another process may hold the id and handle the same message.
 func (b *inbox) handleMessages(ctx context.Context) {
@@ -72,6 +84,10 @@ func (b *inbox) handleMessages(ctx context.Context) {
 			b.putBack(&m)
 			continue
 		}
+		if b.forgetIfHalted(&m) {
+			continue
+		}
+
 		// No caller gets the value of a panic, and the nack leaves it out, so it is always logged.
 		err := callback.Run(b.client.config.mistakes, "the inbox's handler", func() error {
 			r, err := newReceived(b.id, &m)
@@ -102,6 +118,17 @@ func (b *inbox) recordHandled(ctx context.Context, v handledMessage) {
 	if v.err != nil && ctx.Err() != nil {
 		delete(b.busy, v.message.ID)
 		return
+	}
+	if b.order.halted { // an earlier message could not be settled
+		b.forget(&v.message)
+		return
+	}
+
+	switch {
+	case v.isFinished():
+		b.order.noteFinished(&v.message)
+	case b.keepsOrder(&v.message):
+		b.haltAt(&v.message)
 	}
 	b.handled = append(b.handled, v)
 	notify.Wake(b.ready)

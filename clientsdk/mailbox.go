@@ -30,7 +30,7 @@ type Message struct {
 	Binary []byte        // the content instead of Body, unless it is nil
 	TTL    time.Duration // how long the message can wait to be read, counted from the call of Send: 1 ms to 30 days, 0 means 24 h
 	// Strict holds the later messages of the mailbox back until this one is acknowledged, expired or a
-	// dead letter. Tickets cannot set it.
+	// dead letter, even if it does not fail or the reader has several workers. Tickets cannot set it.
 	Strict bool
 }
 
@@ -105,13 +105,13 @@ type Received struct {
 	Reason     string // why it was given back the last time
 }
 
-// Decode decodes the JSON of Body into out.
+// Decode decodes the JSON of Body into out. No retry can fix its error, so that is marked with [GiveUp].
 func (m *Received) Decode(out any) error {
 	if m.Binary != nil {
-		return fmt.Errorf("message %s is binary, not JSON", m.ID)
+		return GiveUp(fmt.Errorf("message %s is binary, not JSON", m.ID))
 	}
 	if err := json.Unmarshal(m.Body, out); err != nil {
-		return fmt.Errorf("decode message %s: %w", m.ID, err)
+		return GiveUp(fmt.Errorf("decode message %s: %w", m.ID, err))
 	}
 	return nil
 }
@@ -126,7 +126,7 @@ func newReceived(to string, m *wire.Message) (Received, error) {
 	}
 	var err error
 	if r.Binary, err = base64.StdEncoding.DecodeString(*m.BodyB64); err != nil {
-		return r, fmt.Errorf("decode message %s: %w", m.ID, err)
+		return r, GiveUp(fmt.Errorf("decode message %s: %w", m.ID, err))
 	}
 	return r, nil
 }
@@ -211,13 +211,20 @@ func (c *Client) ack(ctx context.Context, id string, ack wire.Ack, overHTTP bool
 	return callJSON[wire.Acked](ctx, c, k, ack)
 }
 
-// Nack gives messages back. Each message comes again after a pause, which doubles every
-// time. After 5 nacks, unless the cluster is configured otherwise, it becomes a dead
-// letter. If Attempt is set, repeating the nack has no effect, so Nack can try again after
-// a failure.
+// Nack gives messages back. Each message comes again after a pause, which doubles every time, until
+// it becomes a dead letter. A message that is marked as Ordered holds back the later ones meanwhile, so
+// do not handle those that you have read ahead. If Attempt is set, repeating the nack has no effect, so
+// Nack can try again after a failure.
 func (c *Client) Nack(ctx context.Context, id string, nack wire.Nack) (*wire.Nacked, error) {
+	return c.nack(ctx, id, nack, false)
+}
+
+func (c *Client) nack(ctx context.Context, id string, nack wire.Nack, overHTTP bool) (*wire.Nacked, error) {
 	nack.Reason = publicReason(nack.Reason)
-	k := transport.Call{Method: http.MethodPost, Path: mailboxPath(id) + "/nack", Repeat: nack.Attempt > 0, Op: wire.OpNack, About: id}
+	k := transport.Call{
+		Method: http.MethodPost, Path: mailboxPath(id) + "/nack", Repeat: nack.Attempt > 0,
+		Op: wire.OpNack, About: id, Direct: overHTTP,
+	}
 	return callJSON[wire.Nacked](ctx, c, k, nack)
 }
 
@@ -232,7 +239,7 @@ func (c *Client) MessageState(ctx context.Context, id, message string, how ...Re
 	return readJSON[wire.MessageStatus](ctx, c, mailboxPath(id)+"/messages/"+url.PathEscape(message), url.Values{}, how)
 }
 
-// DeadLetters iterates over the messages that were given back too often, in the order of
+// DeadLetters iterates over the messages that have failed for good, in the order of
 // their offsets. The iteration ends with the first error.
 func (c *Client) DeadLetters(ctx context.Context, id string, how ...ReadOption) iter.Seq2[wire.Message, error] {
 	return readPages(ctx, c, mailboxPath(id)+"/dead", Query{Limit: wire.DefaultLimit}, how, func(p *wire.DeadPage) ([]wire.Message, string) {

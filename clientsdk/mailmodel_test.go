@@ -118,7 +118,7 @@ func (c *cluster) page(box *modelMailbox, req *http.Request) (answer, time.Durat
 	space, err := strconv.Atoi(req.Header.Get(wire.HeaderPageBytes))
 	bounded := err == nil && !c.dropsPageBytes
 	again := time.Hour
-	for _, m := range box.in("pending") {
+	for _, m := range box.readable() {
 		due := time.Until(m.due)
 		switch {
 		case len(page.Messages) == limit:
@@ -209,7 +209,7 @@ func (c *cluster) post(box *modelMailbox, body []byte) answer {
 	c.revision++
 	m := &modelMessage{state: "pending", Message: wire.Message{
 		ID: n.ID, Offset: uint64(len(box.messages) + 1), From: n.From, Body: n.Body, BodyB64: n.BodyB64,
-		EnqueuedAt: wire.Time(time.Now().UnixMilli()), ExpiresInMS: c.expiresIn.Milliseconds(),
+		EnqueuedAt: wire.Time(time.Now().UnixMilli()), ExpiresInMS: c.expiresIn.Milliseconds(), Ordered: c.ordered,
 	}}
 	box.messages = append(box.messages, m)
 	return answer{201, wire.Sent{ID: m.ID, Offset: m.Offset, State: m.state, Revision: c.revision}}
@@ -224,9 +224,10 @@ func (c *cluster) nack(box *modelMailbox, ask wire.Nack) answer {
 		c.revision++
 		m.Attempts++
 		m.Reason = ask.Reason
-		m.due = time.Now().Add(min(200*time.Millisecond<<(m.Attempts-1), 30*time.Second))
+		m.Blocking = m.Ordered && !ask.Unordered
+		m.due = time.Now().Add(min(200*time.Millisecond<<min(m.Attempts-1, 16), 30*time.Second))
 		nacked.Nacked++
-		if m.Attempts >= cmp.Or(c.attempts, modelAttempts) {
+		if ask.GiveUp || !m.Ordered && m.Attempts >= cmp.Or(c.attempts, modelAttempts) {
 			m.state = "dead"
 			nacked.Dead++
 		}
@@ -244,12 +245,22 @@ func (c *cluster) requeue(box *modelMailbox, message string) answer {
 	m.state = "requeued"
 	again := &modelMessage{state: "pending", Message: m.Message}
 	again.Offset, again.Attempts = uint64(len(box.messages)+1), 0
+	again.Blocking = false
 	box.messages = append(box.messages, again)
 	return answer{201, wire.Sent{ID: m.ID, Offset: again.Offset, State: "pending", Revision: c.revision}}
 }
 
 func (box *modelMailbox) in(state string) []*modelMessage {
 	return slices.DeleteFunc(slices.Clone(box.messages), func(m *modelMessage) bool { return m.state != state })
+}
+
+// readable returns the pending messages up to the first one that holds back the others.
+func (box *modelMailbox) readable() []*modelMessage {
+	pending := box.in("pending")
+	if i := slices.IndexFunc(pending, func(m *modelMessage) bool { return m.Blocking }); i >= 0 {
+		return pending[:i+1]
+	}
+	return pending
 }
 
 func (box *modelMailbox) find(id string) *modelMessage {

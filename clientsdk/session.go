@@ -24,7 +24,7 @@ type session struct {
 	link           *transport.Link     // the link that takes requests; nil if there is none
 	keepers        map[uint64]*keeper  // by epoch
 	inboxes        map[string][]*inbox // by mailbox
-	pushedTo       map[string]bool     // the mailboxes for which link has pushed, up to wire.MaxSessionLeases
+	pushedTo       map[string]uint64   // the highest offset that link has pushed, for up to wire.MaxSessionLeases mailboxes
 	early          earlyPushes
 	lastQuietCheck time.Time
 	lostLink       bool // at least one link has ended
@@ -41,7 +41,7 @@ func newSession(c *Client) *session {
 func (s *session) LinkChanged(l *transport.Link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.link, s.pushedTo = l, map[string]bool{}
+	s.link, s.pushedTo = l, map[string]uint64{}
 	s.lostLink = s.lostLink || l == nil
 	if l != nil {
 		s.client.renewer.renewWithin(maxClockCheck, slices.Collect(maps.Values(s.keepers))...)
@@ -110,9 +110,12 @@ func (s *session) deliverMessage(p *push) {
 		return
 	}
 
-	if p.first = !s.pushedTo[p.to] && len(s.pushedTo) < wire.MaxSessionLeases; p.first {
-		s.pushedTo[p.to] = true
+	last, known := s.pushedTo[p.to]
+	p.first = !known && len(s.pushedTo) < wire.MaxSessionLeases
+	if known || p.first {
+		s.pushedTo[p.to] = max(last, p.message.Offset)
 	}
+
 	list := s.inboxes[p.to]
 	if len(list) == 0 {
 		s.early.add(p)
@@ -150,6 +153,10 @@ func (s *session) subscribeInbox(b *inbox) (unsubscribe func()) {
 			b.receivePush(&p)
 		}
 	}
+	if last := s.pushedTo[b.id]; last != 0 && s.link == b.lease.pushedBy.Load() {
+		b.noteEarlierPushes(s.link, last)
+	}
+
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()

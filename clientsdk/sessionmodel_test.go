@@ -343,7 +343,7 @@ func (l *modelLine) pushMail() (changed chan struct{}, again time.Duration) {
 			if box == nil || silent {
 				continue
 			}
-			for _, m := range box.in("pending") {
+			for _, m := range box.readable() {
 				due := time.Until(m.due)
 				switch {
 				case m.Attempts > 0 && due > 0:
