@@ -27,6 +27,7 @@ type history struct {
 	rooms map[string][]line
 }
 
+// add stores a line once, although a page repeats a request whose response it has missed.
 func (h *history) add(w http.ResponseWriter, r *http.Request, u user, room string) {
 	var l line
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxLineBytes)).Decode(&l); err != nil {
@@ -36,7 +37,11 @@ func (h *history) add(w http.ResponseWriter, r *http.Request, u user, room strin
 	l.From, l.SentAt = u.ID, time.Now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	lines := h.rooms[room]
+	if slices.ContainsFunc(lines, func(old line) bool { return old.From == l.From && old.ID == l.ID }) {
+		return
+	}
 	h.rooms[room] = append(lines[max(0, len(lines)+1-maxLines):], l)
 }
 

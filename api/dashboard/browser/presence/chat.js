@@ -59,7 +59,7 @@ export class Chat {
 
   /**
    * Opens a tab as a user, and waits until it is in the user's rooms.
-   * @param {import('playwright-core').Browser} browser
+   * @param {Pick<import('playwright-core').Browser, 'newPage'>} browser
    * @param {string} name
    * @param {import('../tab.js').TabOptions} [options]
    */
@@ -109,10 +109,19 @@ export async function select(tab, name) {
  * @param {Tab} tab
  * @param {string} text
  */
-export async function say(tab, text) {
+export async function submit(tab, text) {
   await tab.page.fill('#text', text);
   await tab.page.press('#text', 'Enter');
-  await tab.expectText('#messages', text);
+}
+
+/**
+ * Submits a message, and waits until the cluster has it.
+ * @param {Tab} tab
+ * @param {string} text
+ */
+export async function say(tab, text) {
+  await submit(tab, text);
+  await tab.expectText('#messages .row:not(.sending, .failed)', text);
 }
 
 /**

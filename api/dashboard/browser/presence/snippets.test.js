@@ -69,6 +69,18 @@ test('Python signs a ticket', async () => {
   await expectPermissions(run(python, '-c', `import ticket; print(ticket.sign_ticket('${ANN}', ['lobby'], ['${BOB}']))`));
 });
 
+test('a direct message is saved under its recipient', () => {
+  const script = `
+    import { connectFromEnv } from '@rollcall/client/node';
+
+    const me = await connectFromEnv({ ns: 'chat', owner: 'cleo' });
+    const localStorage = { setItem: (key, value) => console.log(key, JSON.parse(value).body) };
+    const drawUnread = () => process.exit();
+    ${snippet("me.on('message'")}
+    await me.send({ owner: 'cleo' }, 'Hello');`;
+  assert.match(run(process.execPath, save('unread.mjs', script)), /^unread cleo \S+ Hello$/);
+});
+
 test("a gateway's devices end with it", async () => {
   const { epoch } = await node.request('PUT', '/v1/leases/gateway-1?ns=chat');
   const [head, json] = snippet('POST /v1/registrations').split('\n\n');

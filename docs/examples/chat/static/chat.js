@@ -1,14 +1,14 @@
+import { Conversation, eraseDoneLines, savedLines } from './conversation.js';
 import { connect } from './rollcall.js';
 
 const { nodes, users } = await (await fetch('directory')).json();
 const user = users.find(({ name }) => name === new URLSearchParams(location.search).get('user'));
 const $ = (id) => document.getElementById(id);
 
-// The open conversations. A room's has `room`, a friend's has `owner` and `presence`.
+// A room's conversation also has `room`, and a friend's has `presence`.
 const conversations = [];
-const current = () => conversations.find(({ hash }) => hash === location.hash) ?? conversations[0];
 let me, status;
-let stored = Promise.resolve(); // the last line's request to the backend
+let shown; // the conversation on the screen, which owns the text in the composer
 
 async function start() {
   const onRetry = (error) => ($('connecting').textContent = `Connecting… ${error.message}`);
@@ -24,115 +24,181 @@ async function start() {
   $('sign-out').onclick = () => {
     history.replaceState(null, '', '.'); // a real application ends its session here
     me.close();
+    eraseDoneLines(user.id);
     showSignIn();
   };
 
   for (const room of await Promise.all(user.rooms.map((name) => me.join(name)))) {
-    const conversation = addConversation(room.name, { room });
+    const conversation = Object.assign(conversationWith({ room: room.name }), { room });
     room.on('change', draw);
-    room.on('message', ({ id, from, body, sentAt }) => addMessage(conversation, { id: body?.id ?? id, text: body?.text ?? body, from, sentAt }));
+    room.on('message', (message) => receive(conversation, toLine(message)));
     room.on('missed', () => fetchHistory(conversation)); // on every page load, and after each gap
   }
 
-  const friends = new Map(user.friends.map((owner) => [owner, addConversation(nameOf(owner), { owner })]));
+  for (const owner of user.friends) conversationWith({ owner });
   const showPresence = (presence) => {
-    friends.get(presence.owner).presence = presence;
+    conversationWith({ owner: presence.owner }).presence = presence;
     draw();
   };
   me.follow(user.friends, showPresence, { status: true });
+
+  for (const { to, line } of savedLines(user.id)) {
+    if (to.room && !user.rooms.includes(to.room)) continue;
+    const conversation = conversationWith(to);
+    conversation.add(line);
+    if (line.state === 'sending') send(conversation, line);
+  }
+
   // Messages that were sent while the user was offline arrive here too.
   me.on('message', (message) => {
-    if (!message.room && friends.has(message.from)) addMessage(friends.get(message.from), { ...message, text: message.body });
+    if (!message.room) receive(conversationWith({ owner: message.from }), toLine(message));
   });
 
-  $('text').oninput = () => current().room?.flag('typing', 3000);
+  $('text').oninput = () => shown.room?.flag('typing', $('text').value ? 3000 : 0);
   $('composer').onsubmit = (event) => {
     event.preventDefault();
-    send(current(), $('text').value);
+    submit();
   };
-  window.onhashchange = draw;
+  window.onhashchange = openConversation;
+  document.onvisibilitychange = draw;
   $('chat').hidden = false;
+  openConversation();
   $('text').focus();
 }
 
 async function getTicket() {
   const response = await fetch(`ticket?user=${encodeURIComponent(user.name)}`, { method: 'POST' });
-  if (response.status === 401) return null; // the login has ended, which closes the client
+  if (response.status === 401) {
+    eraseDoneLines(user.id);
+    return null; // the login has ended, which closes the client
+  }
   if (!response.ok) throw new Error(await response.text());
   return response.text();
 }
 
 async function callBackend(path, query, options) {
-  const response = await fetch(`${path}?${new URLSearchParams({ user: user.name, ...query })}`, options);
-  if (!response.ok) throw new Error(await response.text());
+  const url = `${path}?${new URLSearchParams({ user: user.name, ...query })}`;
+  const response = await fetch(url, { signal: AbortSignal.timeout(15_000), ...options });
+  if (!response.ok) throw Object.assign(new Error(await response.text()), { refused: response.status < 500 });
   return response;
 }
 
 async function fetchHistory(conversation) {
   try {
-    const response = await callBackend('lines', { room: conversation.name });
-    for (const line of await response.json()) addMessage(conversation, { ...line, sentAt: new Date(line.sentAt) });
+    const response = await callBackend('lines', conversation.to);
+    for (const line of await response.json()) receive(conversation, { ...line, sentAt: Date.parse(line.sentAt) });
   } catch (error) {
     showError(error);
     if (me.state !== 'disconnected') setTimeout(fetchHistory, 5000, conversation);
   }
 }
 
-async function send(conversation, body) {
-  const { room, owner } = conversation;
-  $('text').value = $('error').textContent = '';
+// A page sends {id, text}. Other senders, such as the command line, may send only a text.
+function toLine({ id, from, body, sentAt }) {
+  return { id: body?.id ?? id, from, text: String(body?.text ?? body), sentAt: sentAt.getTime() };
+}
+
+// The client acknowledges a message when its listener returns, so the line has to be saved by then.
+// If saving throws, the cluster keeps the message. Waiting until the user has seen it would hold back all others.
+function receive(conversation, fields) {
+  const order = conversation.room ? fields.sentAt : undefined; // the history may bring older lines
+  const line = conversation.add({ ...fields, order, state: 'unseen' });
+  if (order && line.from === me.owner) conversation.move(line, order); // to where the others see it
+
+  draw();
+  conversation.save(line);
+}
+
+function submit() {
+  const id = crypto.getRandomValues(new Uint32Array(2)).join('-');
+  const line = shown.add({ id, from: me.owner, text: $('text').value, sentAt: Date.now(), state: 'sending' });
+  $('text').value = '';
+  $('error').textContent = '';
+  shown.room?.flag('typing', 0);
+  send(shown, line);
+}
+
+// With `timeout: Infinity`, the client keeps trying through an outage, and rejects only if it is refused or closed.
+async function send(conversation, line) {
+  const body = { id: line.id, text: line.text };
+  update(conversation, line, { state: 'sending' });
+  draw();
+
   try {
-    if (room) {
-      room.flag('typing', 0);
+    if (conversation.room) {
       // The line is stored first, so whoever joins too late for the message finds it in the history.
-      const line = { id: crypto.getRandomValues(new Uint32Array(2)).join('-'), text: body };
-      const store = () => callBackend('lines', { room: room.name }, { method: 'POST', body: JSON.stringify(line) });
-      await (stored = stored.then(store, store));
-      room.send(line).catch(showError); // it comes back like everybody else's
+      // It waits for the line before it, to keep their order.
+      const store = () => storeLine(conversation, body);
+      conversation.stored = Promise.resolve(conversation.stored).then(store, store);
+      await conversation.stored;
+      await conversation.room.send(body);
     } else {
-      const { id } = await me.send({ owner }, body);
-      addMessage(conversation, { id, text: body, from: me.owner, sentAt: new Date() });
+      await me.send(conversation.to, body);
     }
+    update(conversation, line, { state: 'done' });
   } catch (error) {
-    $('text').value ||= body;
-    showError(error);
+    update(conversation, line, { state: 'failed', error: error.message });
+  }
+  draw();
+}
+
+async function storeLine(conversation, body) {
+  while (me.state !== 'disconnected') {
+    try {
+      return await callBackend('lines', conversation.to, { method: 'POST', body: JSON.stringify(body) });
+    } catch (error) {
+      if (error.refused) throw error;
+    }
+    await new Promise((resolve) => setTimeout(resolve, 2000));
+  }
+  throw new Error('you were signed out');
+}
+
+function update(conversation, line, changes) {
+  Object.assign(line, changes);
+  try {
+    conversation.save(line);
+  } catch (error) {
+    showError(error); // the chat still works while this page is open
   }
 }
 
-// The rest only draws.
+function conversationWith(to) {
+  const known = conversations.find((other) => other.to.room === to.room && other.to.owner === to.owner);
+  if (known) return known;
 
-function addConversation(name, fields) {
-  const conversation = { name, hash: `#${encodeURIComponent(name)}`, log: el('div', ''), unread: 0, ...fields };
+  const name = to.room ?? nameOf(to.owner);
+  const conversation = Object.assign(new Conversation(user.id, to), { name, hash: `#${encodeURIComponent(name)}` });
   conversations.push(conversation);
   return conversation;
 }
 
-// A line may come both live and from the history, and the history may bring older ones.
-function addMessage(conversation, { id, text, from, sentAt }) {
-  const { log, room } = conversation;
-  const [key, rows] = [`${from} ${id}`, [...log.children]];
-  if (rows.some((row) => row.key === key)) return;
-  const content = el('div', '', el('b', '', nameOf(from), el('small', '', timeOf(sentAt))), el('p', '', String(text)));
-  log.insertBefore(Object.assign(el('div', 'row', avatar(from), content), { key, sentAt }), room && rows.find((row) => row.sentAt > sentAt));
-  if (log.children.length > 200) log.firstChild.remove();
-  conversation.unread++;
+// The draft and the typing flag stay behind.
+function openConversation() {
+  if (shown) {
+    shown.draft = $('text').value;
+    shown.room?.flag('typing', 0);
+  }
+
+  shown = conversations.find(({ hash }) => hash === location.hash) ?? conversations[0];
+  $('text').value = shown.draft;
   draw();
-  if (conversation === current()) log.lastChild.scrollIntoView();
 }
 
+// The rest only draws.
+
 function draw() {
-  const shown = current();
-  if (!shown) return;
-  shown.unread = 0;
+  if (!shown || $('chat').hidden) return;
+  if (!document.hidden) {
+    for (const line of shown.unseen) update(shown, line, { state: 'done' });
+  }
+
   const focused = document.activeElement.id;
   $('rooms').replaceChildren(...conversations.filter(({ room }) => room).map(conversationLink));
-  $('friends').replaceChildren(...conversations.filter(({ owner }) => owner).map(conversationLink));
+  $('friends').replaceChildren(...conversations.filter(({ room }) => !room).map(conversationLink));
   $('me').replaceChildren(row('div', avatar(me.owner, me.state === 'connected' ? status : ''), user.name, me.state));
   $('title').textContent = shown.name;
-  if (!shown.log.isConnected) {
-    $('messages').replaceChildren(shown.log);
-    shown.log.lastChild?.scrollIntoView();
-  }
+  drawLines();
 
   const people = shown.room?.people ?? [];
   const isTyping = ({ owner, flags }) => owner !== me.owner && flags.includes('typing');
@@ -145,28 +211,66 @@ function draw() {
   $('hint').textContent = hint;
 }
 
+const lineRows = new WeakMap();
+
+// Rows that have not changed stay in the page, for screen readers and selected text.
+function drawLines() {
+  const log = $('messages');
+  const last = log.lastChild;
+  const rows = shown.lines.map((line) => {
+    if (!lineRows.get(line)?.classList.contains(line.state)) lineRows.set(line, lineRow(shown, line));
+    return lineRows.get(line);
+  });
+
+  for (const old of [...log.children]) {
+    if (!rows.includes(old)) old.remove();
+  }
+  rows.forEach((row, i) => {
+    if (log.children[i] !== row) log.insertBefore(row, log.children[i]);
+  });
+  if (log.lastChild !== last) log.lastChild?.scrollIntoView();
+}
+
+function lineRow(conversation, line) {
+  const heading = el('b', '', nameOf(line.from), el('small', '', timeOf(new Date(line.sentAt))));
+  const content = el('div', '', heading, el('p', '', line.text));
+  const item = el('div', `row ${line.state}`, avatar(line.from), content);
+
+  if (line.state === 'sending') content.append(el('div', 'note', 'Sending…'));
+  if (line.state === 'failed') {
+    const discard = () => {
+      conversation.remove(line);
+      draw();
+    };
+    content.append(el('div', 'note', `Not sent: ${line.error}`));
+    item.append(button('Retry', () => send(conversation, line)), button('Discard', discard));
+  }
+  return item;
+}
+
 // The backend signs a profile, so nobody can take another's name. Meta would not do: a client writes its own.
 function personRow({ owner, profile, status }, isTyping) {
   const item = row('li', avatar(owner), profile.name, isTyping ? 'typing…' : status);
   if (user.moderator && owner !== me.owner) {
-    const onclick = () => callBackend('ban', { owner }, { method: 'POST' }).catch(showError);
-    item.append(Object.assign(el('button', '', 'Ban'), { id: `ban-${encodeURIComponent(owner)}`, ariaLabel: `Ban ${profile.name}`, onclick }));
+    const ban = button('Ban', () => callBackend('ban', { owner }, { method: 'POST' }).catch(showError));
+    item.append(Object.assign(ban, { id: `ban-${encodeURIComponent(owner)}`, ariaLabel: `Ban ${profile.name}` }));
   }
   return item;
 }
 
 function conversationLink(conversation) {
-  const { name, hash, room, owner, presence, unread } = conversation;
+  const { name, hash, room, to, presence, unseen } = conversation;
   const link = room
     ? row('a', el('span', 'avatar room', '#'), name, `${room.people.length} here`)
-    : row('a', avatar(owner, presence?.status), name, describe(presence));
-  if (unread > 0) link.append(el('span', 'unread', unread));
-  return el('li', '', Object.assign(link, { id: `link-${hash}`, href: hash, ariaCurrent: conversation === current() }));
+    : row('a', avatar(to.owner, presence?.status), name, describe(presence));
+  if (unseen.length > 0) link.append(el('span', 'unread', unseen.length));
+  return el('li', '', Object.assign(link, { id: `link-${hash}`, href: hash, ariaCurrent: conversation === shown }));
 }
 
 function describe(presence) {
-  if (presence?.online) return presence.status;
-  return presence?.lastSeen ? `last seen ${timeOf(presence.lastSeen)}` : 'offline';
+  if (!presence) return ''; // a stranger, whom the user may not follow
+  if (presence.online) return presence.status;
+  return presence.lastSeen ? `last seen ${timeOf(presence.lastSeen)}` : 'offline';
 }
 
 function timeOf(date) {
@@ -175,8 +279,9 @@ function timeOf(date) {
 }
 
 // Friends and senders need not be in a room, so their names come from the backend's directory.
+// The @ keeps a stranger from passing for a user or a room.
 function nameOf(owner) {
-  return users.find(({ id }) => id === owner)?.name ?? owner;
+  return users.find(({ id }) => id === owner)?.name ?? `@${owner || 'anonymous'}`;
 }
 
 function avatar(owner, status = '') {
@@ -185,6 +290,10 @@ function avatar(owner, status = '') {
 
 function row(tag, icon, title, detail) {
   return el(tag, 'row', icon, el('div', '', title, el('small', '', detail)));
+}
+
+function button(label, onclick) {
+  return Object.assign(el('button', '', label), { onclick });
 }
 
 // Strings become text nodes, so nothing that a user writes is parsed as HTML.
