@@ -41,7 +41,7 @@ def test_expired_lease_returns_drained_and_settles_its_mail(proxy, proxied, api)
     lease.drain()
     for body in (1, 2):
         proxied.send("a", body)
-    messages = lease.messages()
+    messages = lease.messages(background_acks=False)
     epoch, message = lease.epoch, next(messages)
     proxy.faults["heartbeat"] = Exchange.drop
     eventually(lambda: api("leases/a")["state"] == "expired")
@@ -67,7 +67,7 @@ def test_operators_drain_outlasts_an_expiry(proxy, proxied, api):
 def test_eviction_and_takeover_are_final(client, api, skip_time, cause, action):
     lease = client.register("a", ttl=100)
     client.send("a", 1)
-    message = next(lease.messages())
+    message = next(lease.messages(background_acks=False))
     api("leases/a", *action)
     with pytest.raises(rollcall.LeaseLostError):
         message.ack()

@@ -263,7 +263,8 @@ def test_leave_follows_the_calls_of_its_lease_and_passes_those_of_others(
         monkeypatch.setattr(core, "_send_meta", note)
         monkeypatch.setattr(core.settler, "settle", note)
         lease = interface.Lease(core)
-        message = interface.Message(lease.messages()._core, {"id": "m", "from": "b", "attempts": 0})
+        inbox = lease.messages(background_acks=False)._core
+        message = interface.Message(inbox, {"id": "m", "offset": 1, "from": "b", "attempts": 0})
         return (lambda: lease.update(meta={})) if earlier == "update" else getattr(message, earlier)
 
     def end_block() -> None:

@@ -23,7 +23,7 @@ def test_readme(client, monkeypatch, example, output):
     monkeypatch.setattr(rollcall.Stream, "__iter__", once)
     monkeypatch.setattr(rollcall.Lock, "sleep", Mock(side_effect=KeyboardInterrupt))
     program = Mock(lead=AsyncMock())
-    names = {name: getattr(program, name) for name in ("print", "migrate", "serve", "back_up", "lead")}
+    names = {name: getattr(program, name) for name in ("print", "migrate", "serve", "resize", "back_up", "lead")}
     names |= {"rollcall": rollcall, "client": client}
     with contextlib.suppress(KeyboardInterrupt):
         exec(example, names)

@@ -199,7 +199,7 @@ def test_timeout_says_that_the_response_was_arriving(proxy, proxied, skip_time, 
 
 def test_ack_that_waits_behind_a_page_is_not_repeated(client, proxy, proxied, trickle):
     client.send("a", 1)
-    messages, done = proxied.register("a", ttl=1000).messages(background_acks=True), threading.Event()
+    messages, done = proxied.register("a", ttl=1000).messages(), threading.Event()
     message = next(messages)
     client.send("a", "x" * 60_000)
 
@@ -219,7 +219,7 @@ def test_ack_that_waits_behind_a_page_is_not_repeated(client, proxy, proxied, tr
 
 def test_silent_ack_is_repeated_on_an_idle_link(client, proxy, proxied, api):
     client.send("a", 1)
-    message = next(proxied.register("a", ttl=1000).messages(background_acks=True))
+    message = next(proxied.register("a", ttl=1000).messages())
     proxy.once("/ack", Exchange.hang)
 
     message.ack()
@@ -275,7 +275,7 @@ def test_pages_start_small(client, proxy, proxied, drops_header):
 
 def test_unsettled_redelivery_hides_no_later_message(client):
     client.send("a", "x" * 30_000)
-    messages = client.register("a").messages()
+    messages = client.register("a").messages(ordered=False)
     next(messages).nack()
     assert next(messages).attempts == 1
 

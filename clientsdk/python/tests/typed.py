@@ -9,7 +9,8 @@ def blocking(client: rollcall.Client) -> None:
     with client.lock("a", ttl=1) as lock, client.register("b") as lease, client.job("c"):
         assert_type(lock, rollcall.Lock)
         assert_type(lock.sleep(1), bool)
-        assert_type(next(lease.messages(background_acks=True)), rollcall.Message)
+        assert_type(next(lease.messages(background_acks=False, ordered=False)), rollcall.Message)
+        next(lease.messages()).give_up(ValueError())
     client.start(service="web").update(meta={"lock": lock.name})
     assert_type(client.alive("web"), list[rollcall.Instance])
     client.job("c", tags=["night"], heartbeat=True, await_retry=True, once=True, retry_failed=True)

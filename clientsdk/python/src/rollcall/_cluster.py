@@ -147,9 +147,9 @@ class Cluster:
         raise UnavailableError("no node can be resolved and reached", "unreachable")
 
     async def call(self, request: Request, timeout: float | None = None) -> dict[str, Any]:
-        return (await self._call(request, timeout)).data
+        return (await self.reply_to(request, timeout)).data
 
-    async def _call(self, request: Request, timeout: float | None) -> Reply:
+    async def reply_to(self, request: Request, timeout: float | None = None) -> Reply:
         """With a timeout of its own, the request also ends when the client is closed."""
         self.check_open()
         lag = engine().take_lag()
@@ -163,7 +163,7 @@ class Cluster:
     async def read(self, request: Request, timeout: float | None = None) -> dict[str, Any]:
         """Read from a node that is in contact with a leader, or else from the one that last was."""
         deadline = now() + (timeout or self.timeout)
-        best = await self._call(request, timeout)
+        best = await self.reply_to(request, timeout)
         with contextlib.suppress(RollcallError):
             for _ in self.endpoints[1:]:
                 if best.staleness_ms > MAX_STALENESS_MS:

@@ -9,14 +9,17 @@ from typing import Any
 
 from ._calls import listed
 from ._cluster import Cluster, Reply, Request, escape
-from ._engine import engine, first, now
+from ._engine import Coro, engine, first, now
 from ._errors import RollcallError, UnavailableError, log
 from ._keeper import Keeper
 from ._pages import PageSize
+from ._reasons import Reason, fit_reason
+from ._settler import Nack
 
 POLL_WAIT = 4.0  # a frozen node hides changes for this long, and a second more
 PAGE_TIME = 2.0  # for which a page of mail may occupy the link; the round trip between pages costs a few percent
 MAX_REDELIVERED = 10_000
+MAX_STALL = 60.0  # how long a program may wait for a message that is held back by one that it has not settled
 
 
 class Delivery(dict[str, Any]):
@@ -55,11 +58,12 @@ class Feed:
 
     def take(self) -> dict[str, Any] | None:
         """Return the next item if it is ready. Another thread may take one between any two steps."""
+        items = self.items  # an inbox replaces the deque when it forgets its messages
         with contextlib.suppress(IndexError):
             if self.ready():
-                if _is_valid(item := self.items.popleft()):
+                if _is_valid(item := items.popleft()):
                     return item
-                self.items.appendleft(item)
+                items.appendleft(item)
         return None
 
     async def fill(self, timeout: float | None) -> bool:
@@ -128,22 +132,78 @@ class Watch(Feed):
 
 
 class Inbox(Feed):
-    def __init__(self, keeper: Keeper, background_acks: bool) -> None:
+    """Reads a mailbox. After the nack of an ordered message, the node holds back the later ones.
+
+    So each inbox of the lease then forgets what it has fetched ahead, and reads again from before the failed message.
+    The settler allows that read once the nack is committed.
+    """
+
+    def __init__(self, keeper: Keeper, background_acks: bool, ordered: bool) -> None:
         super().__init__(keeper.cluster)
         self.keeper, self._path = keeper, f"mailboxes/{escape(keeper.id)}"
-        self.settle = keeper.settler.settle_later if background_acks else keeper.settler.settle
+        self._settle = keeper.settler.settle_later if background_acks else keeper.settler.settle
+        self._ordered = ordered
         self._after, self._page_size = 0, PageSize()
         self._redelivered: dict[int, int] = {}  # attempts by offset: a node repeats these until they are settled
         self._idle = False  # the last poll has returned an empty page
+        self._rewinds: set[int] = set()  # offsets to which `_after` must return; any thread may add one
+        self._asked_at = now()  # when the program last began to wait for a message
+        keeper.inboxes[id(self)] = self
+
+    def ack(self, message: dict[str, Any]) -> Coro[None]:
+        return self._settle(message, None)
+
+    def give_up(self, message: dict[str, Any], reason: Reason) -> Coro[None]:
+        return self._settle(message, self._next_nack(message, reason)._replace(give_up=True))
+
+    def nack(self, message: dict[str, Any], reason: Reason) -> Coro[None]:
+        """Stop the later messages at once, in the caller's thread, and return the work for the engine."""
+        nack = self._next_nack(message, reason)
+        if not message.get("ordered"):
+            return self._settle(message, nack)
+        if not self._ordered:
+            return self._settle(message, nack._replace(unordered=True))
+
+        self._stop_inboxes(message["offset"])
+        return self._hold_back(message, nack)
+
+    def _next_nack(self, message: dict[str, Any], reason: Reason) -> Nack:
+        attempts = max(message["attempts"], self._redelivered.get(message["offset"], 0))
+        return Nack(attempts + 1, fit_reason(reason))
+
+    async def _hold_back(self, message: dict[str, Any], nack: Nack) -> None:
+        self._stop_inboxes(message["offset"])  # a read may have begun while this call waited for the engine
+        self.keeper.changed.notify()
+        await self._settle(message, nack)
+
+    def _stop_inboxes(self, failed: int) -> None:
+        for reference in self.keeper.inboxes.valuerefs():  # a copy, since another thread may add an inbox
+            if inbox := reference():
+                inbox._rewinds.add(min(failed - 1, inbox._after))
+
+    def _rewind(self) -> None:
+        """Forget the messages that were fetched ahead. They may be cancelled or deleted before their turn."""
+        rewinds, forgotten = self._rewinds.copy(), list(self.items)
+        self.items = deque()
+        self._after = min(self._after, *rewinds, *(message["offset"] - 1 for message in forgotten))
+        self._rewinds -= rewinds  # last, because another thread may be in `take`
 
     def ended(self) -> bool:
         return super().ended() or bool(self.keeper.leaving) or self.keeper.inherited()
 
     def ready(self) -> bool:
-        return super().ready() and self.keeper.held()  # or another process may be handling the same mail
+        # Without the lease, another process may be handling the same mail.
+        return not self._rewinds and super().ready() and self.keeper.held()
+
+    async def fill(self, timeout: float | None) -> bool:
+        self._asked_at = now()
+        return await super().fill(timeout)
 
     async def fetch(self) -> None:
-        await first(self.keeper.changed.until(self.keeper.over), self._read())
+        if self._rewinds:
+            self._rewind()
+
+        await first(self.keeper.changed.until(lambda: self._rewinds or self.keeper.over()), self._read())
         if not self.ended():
             self.keeper.check()
 
@@ -163,7 +223,7 @@ class Inbox(Feed):
         return self.keeper.held() and self.keeper.settler.allows_read(self._after)
 
     async def _read_page(self) -> None:
-        asked, size = now(), self._page_size
+        asked, size, finished = now(), self._page_size, self.keeper.settler.finished
         reply = await self._poll()
         self._idle = reply is not None and not reply.data["messages"]
         if not reply:
@@ -179,15 +239,42 @@ class Inbox(Feed):
         self.items.extend([Delivery(message, asked, now() - reply.age) for message in new])
         self._after = max(self._after, page["next"], gap["to"] if gap and not page["messages"] else 0)
 
-        if page["messages"] and not new and self._after == after:
+        if new or not page["messages"] or self._after != after:
+            size.adapt(reply, now() - asked, min(self.keeper.ttl / 5, PAGE_TIME))
+        elif page["messages"][-1].get("blocking"):
+            await self._await_settlement(page["messages"][-1], finished)
+        else:
             size.double()  # redelivered messages that the program has not settled must not hide those behind them
             await asyncio.sleep(0.25)
-        else:
-            size.adapt(reply, now() - asked, min(self.keeper.ttl / 5, PAGE_TIME))
+
+    async def _await_settlement(self, blocking: dict[str, Any], finished: int) -> None:
+        """Pause while the program has the message that holds back all others. A poll would return it at once.
+
+        A program that fills a batch before it settles the message would wait for ever, so it has to lose its order.
+        """
+        settler = self.keeper.settler
+        can_pass = settler.finished == finished and not settler.queue and not blocking.get("strict")
+
+        if can_pass and self._ordered and now() - self._asked_at >= MAX_STALL:
+            self._ordered = False
+            log.warning(
+                "messages to %s continue without order, because the program waits for more before it settles "
+                "the retry of %s; settle each message first, or use messages(ordered=False)",
+                self.keeper.id,
+                blocking["id"],
+            )
+
+        if can_pass and not self._ordered:
+            nack = self._next_nack(blocking, blocking.get("reason", ""))
+            self._redelivered[blocking["offset"]] = nack.attempt  # the program still has it
+            await settler.settle_later(blocking, nack._replace(unordered=True))
+
+        await self.keeper.changed.until(lambda: settler.finished != finished, now() + POLL_WAIT)
 
     async def _poll(self) -> Reply | None:
         size = self._page_size
-        query, headers = {"after": self._after, "limit": size.messages}, {"Rollcall-Page-Bytes": str(size.bytes)}
+        query = {"after": self._after, "limit": size.messages, "min_revision": self.keeper.settler.min_revision()}
+        headers = {"Rollcall-Page-Bytes": str(size.bytes)}
         request = Request("GET", f"{self._path}/messages", "next", query, None, headers, POLL_WAIT, until_silent=True)
 
         # An empty page shows that the node responds, and has made the next page small enough for any link.
@@ -216,10 +303,12 @@ class Inbox(Feed):
             self.items.remove(message)
 
     def _is_new(self, message: dict[str, Any]) -> bool:
-        offset: int = message["offset"]
-        if message["attempts"] <= self._redelivered.get(offset, 0):
-            return offset > self._after
-        self._redelivered[offset] = message["attempts"]
+        offset, attempts = message["offset"], message["attempts"]
+        if offset <= self._after and attempts <= self._redelivered.get(offset, 0):
+            return False
+
+        if attempts or offset in self._redelivered:  # the count can also fall, after a restore
+            self._redelivered[offset] = attempts
         if len(self._redelivered) > MAX_REDELIVERED:
             del self._redelivered[next(iter(self._redelivered))]
         return True

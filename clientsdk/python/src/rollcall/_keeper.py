@@ -10,6 +10,7 @@ import re
 import sys
 import threading
 import uuid
+import weakref
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -39,6 +40,7 @@ from ._turns import Turns
 
 if TYPE_CHECKING:
     from ._base import BaseLease
+    from ._feeds import Inbox
 
 Health = Callable[[], object]
 
@@ -125,6 +127,7 @@ class Keeper:
         self.task: asyncio.Future[None] | None = None
         self.leaving: asyncio.Future[None] | None = None
         self.settler = Settler(self)
+        self.inboxes: weakref.WeakValueDictionary[int, Inbox] = weakref.WeakValueDictionary()  # by `id`
         self.turns = Turns() if cluster.low_traffic else None
         self._exclusive, self._pid, self._seq = exclusive, os.getpid(), 0
         self._key = ""  # of a registration whose result is unknown
@@ -502,7 +505,10 @@ class Keeper:
             self.cluster.warn("the meta of a lease is not updated", f"{self.id}: {error}")
 
     async def leave(self, failed: Reason | None = None) -> None:
-        """End the lease, as a failure if `failed` gives a reason. After 2 s that continues in the background."""
+        """End the lease, as a failure if `failed` gives a reason. After 2 s that continues in the background.
+
+        Before that, it waits for the acks in the background, up to the client's `timeout`.
+        """
         await self.end(failed, LEAVE_WAIT)
 
     async def exit(self, raised: BaseException | None) -> None:
@@ -524,6 +530,8 @@ class Keeper:
             reason = None if failure is None else fit_reason(failure)  # the retries must not keep a traceback alive
             self.leaving = self.leaving or engine().spawn(self._release(self.task, reason, delay))
             self.changed.notify()
+            if timeout and self.settler.queue:
+                await self.settler.await_flush()
             await asyncio.wait([self.leaving], timeout=timeout)
             if timeout and (unsettled := len(self.settler.queue)):
                 log.warning("%d messages to %s are not settled yet, and come again after an exit", unsettled, self.id)
@@ -626,8 +634,9 @@ async def _close_all(some: list[Keeper], failure: Reason | None) -> None:
 
 def _close_before_exit(some: Iterable[Keeper], failure: str | None) -> None:
     if own := [keeper for keeper in some if not keeper.inherited()]:
+        wait = max(keeper.settler.flush_wait() for keeper in own) + LEAVE_WAIT
         with contextlib.suppress(TimeoutError, RuntimeError):
-            run(_close_all(own, failure), LEAVE_WAIT, urgent=True)
+            run(_close_all(own, failure), wait, urgent=True)
 
 
 def leave_all(failure: str | None) -> None:

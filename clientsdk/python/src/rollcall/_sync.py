@@ -10,7 +10,7 @@ from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, Bas
 from ._caller import Caller
 from ._contender import Contender
 from ._engine import Coro, Submission, T, engine, run
-from ._feeds import Feed, Inbox, Watch
+from ._feeds import Feed, Watch
 from ._job import JobReport
 from ._keeper import BackgroundKeeper, Keeper, close
 from ._reasons import Reason
@@ -60,14 +60,18 @@ class Message(BaseMessage):
 
     def ack(self) -> None:
         """Remove the message from the mailbox."""
-        run(self._inbox.settle(self.raw, None), owners=self._owners)
+        run(self._inbox.ack(self.raw), owners=self._owners)
 
     def nack(self, reason: Reason = "") -> None:
-        """Have the message delivered again later. Too many nacks make it a dead letter.
+        """Have the message delivered again after a pause, until its TTL is over. Later messages wait for it.
 
         If the reason is an exception, the cluster gets only its type and place.
         """
-        run(self._inbox.settle(self.raw, reason), owners=self._owners)
+        run(self._inbox.nack(self.raw, reason), owners=self._owners)
+
+    def give_up(self, reason: Reason = "") -> None:
+        """Make the message a dead letter at once, so that later messages continue. The reason is as for `nack`."""
+        run(self._inbox.give_up(self.raw, reason), owners=self._owners)
 
 
 class _Holder(BaseLease):
@@ -109,12 +113,14 @@ class Lease(_Holder):
     update = _blocking(Keeper.update)
     leave = _blocking(Keeper.leave, urgent=True)
 
-    def messages(self, *, background_acks: bool = False) -> Stream[Message]:
+    def messages(self, *, background_acks: bool = True, ordered: bool = True) -> Stream[Message]:
         """Iterate over the unacknowledged messages, until the lease is left. A loss raises LeaseLostError.
 
-        With `background_acks`, `ack` and `nack` return at once, and the client retries them through any outage.
+        `ack`, `nack` and `give_up` return at once, and the client retries them through any outage. Without
+        `background_acks`, they wait for the cluster. Without `ordered`, a nack holds back no later message,
+        which suits a program that handles several at once.
         """
-        inbox = Inbox(self._core, background_acks)
+        inbox = self._open_inbox(background_acks, ordered)
         return Stream(inbox, lambda raw: Message(inbox, raw))
 
 
