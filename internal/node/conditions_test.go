@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/tools/history"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -94,6 +95,7 @@ func runTrialFrom(t *testing.T, seed uint64, machines int, bootstrap, event func
 	var shared *sharedClients
 	runInBubble(t, func(c *cluster) {
 		c.client.Timeout = 5 * time.Second
+		c.maxAttempts = history.MaxAttempts
 		r := &trial{cluster: c, ttls: make([]time.Duration, 3)}
 		for i := 1; i <= machines; i++ {
 			r.hosts = append(r.hosts, testHost(i))

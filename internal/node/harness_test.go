@@ -42,6 +42,7 @@ type cluster struct {
 	nodes        map[string]*runningNode
 	readyTimeout time.Duration // how long awaitReady and awaitLeader wait; a minute
 	minRules     uint32        // of the nodes that start from now on, see allowPreviousRules
+	maxAttempts  int           // likewise, unless it is 0
 
 	conditions *conditions // nil: a perfect network, fast disks, no pauses
 
@@ -152,6 +153,9 @@ func (c *cluster) startNodeWith(name, host string, cfg config.Config, opts optio
 	r := &runningNode{name: name, host: host, done: make(chan error, 1), conditions: c.conditions}
 	opts.beforeTick = func() { r.tick.wait(); c.conditions.awaitRunning(host) }
 	opts.minRules = c.minRules
+	if c.maxAttempts != 0 {
+		cfg.Mail.MaxAttempts = c.maxAttempts
+	}
 	if opts.freeSpace == nil {
 		opts.freeSpace = r.diskSpace
 	}

@@ -290,7 +290,7 @@ func (o *sharedClient) settleMessages() {
 	case 0:
 		o.sendRecorded(o.history.Status(o.number, box, ids[0]), "GET", path+"/messages/"+ids[0]+"?consistency=linearizable", nil, nil)
 	case 1:
-		n := wire.Nack{IDs: ids[:1]}
+		n := wire.Nack{IDs: ids[:1], Unordered: true}
 		o.sendRecorded(o.history.Nack(o.number, box, n), "POST", path+"/nack", n, nil)
 	case 2:
 		if end == 0 {

@@ -165,6 +165,7 @@ func (h *virtualRun) runHours(t *testing.T) (got runSummary, err error) {
 // runUnderFaults starts the cluster and its clients, and causes faults with long pauses
 // between them.
 func (h *virtualRun) runUnderFaults(c *cluster) (got runSummary, recorder *history.Recorder) {
+	c.maxAttempts = history.MaxAttempts
 	var hosts []string
 	for i := 1; i <= h.voters+h.edges; i++ {
 		h.startNode(c, testNodeID(i))

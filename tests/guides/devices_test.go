@@ -19,9 +19,9 @@ func commandValves(s *site) {
 
 	s.expectOutput(block("mail cancel"), `"flush"`, "is canceled", "is expired")
 	s.expectOutput(block("calibrate")+"\nrollcall recv valve-8", `"calibrate"`)
-	s.run(block("--strict"))
+	s.expectOutput(block("mailbox list"), "ID")
 	last := s.run("rollcall mail list valve-7 -o json | jq -er '.messages[2].id'")
-	s.expectOutput("rollcall mail show valve-7 "+last, "is pending", "strict", `"close"`)
+	s.expectOutput("rollcall mail show valve-7 "+last, "is pending", `"close"`)
 
 	s.run("touch stuck")
 	s.start(valve)
@@ -51,7 +51,7 @@ func runValve(s *site, language string) {
 	program := onValve + s.program("devices", language, "alve(")
 	s.awaitEverywhere("rollcall owners")
 	send := func(command string) {
-		id := s.run("rollcall send --owner valve-7 " + command + " --strict -o json | jq -r .id")
+		id := s.run("rollcall send --owner valve-7 " + command + " -o json | jq -r .id")
 		s.await("rollcall mail show valve-7 " + id + " | grep acked")
 	}
 

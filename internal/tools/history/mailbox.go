@@ -11,8 +11,9 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// maxAttempts is the number of nacks after which a message is dead.
-const maxAttempts = 5
+// MaxAttempts is the number of nacks after which a message is dead. If clients nack, the nodes need it
+// as their setting max-attempts, and the nacks must be unordered.
+const MaxAttempts = 5
 
 // mailboxModel holds what is the same in every state of a mailbox: its messages. States
 // know a message by its index here.
@@ -46,7 +47,7 @@ const (
 	maybeAcked messageState = 0x80
 )
 
-func (f messageState) isPending() bool { return f >= pending && f < pending+maxAttempts }
+func (f messageState) isPending() bool { return f >= pending && f < pending+MaxAttempts }
 
 func (f messageState) attempts() uint32 { return uint32(f - pending) }
 
