@@ -61,6 +61,14 @@ func (b *inbox) forgetIfHalted(m *wire.Message) bool {
 	return b.order.halted
 }
 
+// readAgainFrom forgets m and all that was fetched after it.
+func (b *inbox) readAgainFrom(m *wire.Message) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.haltAt(m)
+	b.forget(m)
+}
+
 // forget drops a message that the inbox holds, and has it read again. The caller holds the lock.
 func (b *inbox) forget(m *wire.Message) {
 	delete(b.busy, m.ID)

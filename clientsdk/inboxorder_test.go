@@ -248,6 +248,27 @@ func TestOrderOutlastsAnOutageAndTheLease(t *testing.T) {
 	})
 }
 
+func TestOnlyTheClusterLetsAnOrderedMessageExpire(t *testing.T) {
+	inOrder(t, func(t *testing.T, o *orderBench) {
+		o.post(t, 1)
+		o.with(func(c *cluster) { c.expiresIn = time.Second })
+		o.post(t, 2)
+		o.with(func(c *cluster) { c.expiresIn = 0 })
+		o.post(t, 1)
+		defer o.read(t, func(ctx context.Context, m Received) error {
+			if m.Offset == 1 {
+				return backoff.Wait(ctx, 2*time.Second)
+			}
+			return nil
+		})()
+
+		pass(time.Second)
+		o.endMessages("expired", 2) // the cluster's time stands still before the next one expires
+		pass(time.Minute)
+		o.wantCalls(t, 1, 3, 4)
+	})
+}
+
 func TestUnsentNackHoldsBackAfterAReclaim(t *testing.T) {
 	inOrder(t, func(t *testing.T, o *orderBench) {
 		defer o.read(t, func(_ context.Context, m Received) error {

@@ -32,13 +32,24 @@ func (b *inbox) mayHandle(ctx context.Context, d *delivery) bool {
 	}
 	limited, cancel := context.WithTimeout(ctx, ttl-clock.Since(d.read.Latest))
 	defer cancel()
-	if b.isPending(limited, d.message.ID) && b.lease.awaitValid(limited, 0) == nil && clock.Since(d.read.Latest) < ttl {
-		return true
+	return b.isPending(limited, d.message.ID) && b.lease.awaitValid(limited, 0) == nil && clock.Since(d.read.Latest) < ttl
+}
+
+// skip leaves out a message that mayHandle has refused. The TTL pauses while the cluster has no leader, so
+// the message may still be pending. An ordered one is then read again, or it could run after later ones.
+func (b *inbox) skip(ctx context.Context, m *wire.Message) {
+	if b.forgetIfHalted(m) {
+		return
 	}
-	if ctx.Err() == nil {
-		b.client.log.Warn("a message expired before it could be handled", "id", b.id, "message", d.message.ID)
+
+	switch {
+	case b.keepsOrder(m) && b.isPending(ctx, m.ID):
+		b.readAgainFrom(m)
+		return
+	case ctx.Err() == nil && b.lease.Err() == nil:
+		b.client.log.Warn("a message expired before it could be handled", "id", b.id, "message", m.ID)
 	}
-	return false
+	b.putBack(m)
 }
 
 // isPending asks for the state of a message until ctx ends.
@@ -81,7 +92,7 @@ func (b *inbox) handleMessages(ctx context.Context) {
 	for d := range b.work {
 		m := d.message
 		if !b.mayHandle(ctx, &d) {
-			b.putBack(&m)
+			b.skip(ctx, &m)
 			continue
 		}
 		if b.forgetIfHalted(&m) {
