@@ -40,7 +40,7 @@ func TestInspectingAMailboxIsNoRedelivery(t *testing.T) {
 		s.request(wire.OpNack, object{"id": "a", "ids": []any{id}}).ok(t)
 		ack := func() uint64 { return s.request(wire.OpAck, object{"id": "a", "up_to": 1}).ok(t).number(t, "acked") }
 		g.node.pass(time.Second)
-		for _, path := range []string{"/v1/mailboxes", box, box + "/dead", box + "/messages/" + id} {
+		for _, path := range []string{"/v1/mailboxes", box, box + "/waiting", box + "/dead", box + "/messages/" + id} {
 			g.do("GET", path, "", token).is(200)
 		}
 		g.do("HEAD", box+"/messages", "", token).is(200)

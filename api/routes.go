@@ -419,12 +419,20 @@ func (s *Server) routeTable() []Route {
 			Query: inNS, Body: requiredBody, id: params.IsID, tickets: ownID, devices: true, handle: s.mail.PostNack,
 		},
 		{
+			Method: http.MethodGet, Path: wire.PathMailboxes + slashID + "/waiting", operation: access.OpReadWaiting, Kind: Read,
+			Query: slices.Concat(inNS, freshness, paged), id: params.IsID, devices: true, handle: s.mail.GetMailboxWaiting,
+		},
+		{
 			Method: http.MethodGet, Path: pathDead, operation: access.OpReadDead, Kind: Read,
 			Query: slices.Concat(inNS, freshness, paged), id: params.IsID, devices: true, handle: s.mail.GetDeadLetters,
 		},
 		{
 			Method: http.MethodPost, Path: pathDead + slashMsg + "/requeue", operation: access.OpRequeue, Kind: Write,
 			Query: inNS, Body: emptyBody, id: params.IsID, message: true, devices: true, handle: s.mail.PostRequeue,
+		},
+		{
+			Method: http.MethodPost, Path: wire.PathMailboxes + slashID + "/discard", operation: access.OpDiscard, Kind: Write,
+			Query: inNS, Body: requiredBody, id: params.IsID, devices: true, handle: s.mail.PostDiscard,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathMailboxes + slashID, operation: access.OpCountMail, Kind: Read,

@@ -171,7 +171,7 @@ func (f *accessFixture) prepare(row accessRow) {
 	if strings.Contains(row.request+row.body, "{msg}") {
 		f.mustAdmin("POST /v1/mailboxes/web-1/messages?ns=shop", `{"body":1}`, &f.message)
 	}
-	if strings.Contains(row.request, "/dead/{msg}") {
+	if strings.Contains(row.request, "/dead/{msg}") || strings.Contains(row.request, "/discard") {
 		f.mustAdmin("POST /v1/mailboxes/web-1/nack?ns=shop", f.fill(`{"ids":["{msg}"]}`), nil)
 	}
 	if strings.Contains(row.request, "/tokens/{id}") {

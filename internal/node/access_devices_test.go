@@ -17,7 +17,7 @@ var deviceRequests = []string{
 	"POST /v1/leases/{id}/heartbeat", "POST /v1/registrations", "GET /v1/leases/{id}/history", "GET /v1/jobs/{id}",
 	"GET /v1/mailboxes/{id}", "GET /v1/mailboxes/{id}/messages", "GET /v1/mailboxes/{id}/messages/{msg}",
 	"POST /v1/mailboxes/{id}/ack", "POST /v1/mailboxes/{id}/nack",
-	"GET /v1/mailboxes/{id}/dead", "POST /v1/mailboxes/{id}/dead/{msg}/requeue",
+	"GET /v1/mailboxes/{id}/waiting", "GET /v1/mailboxes/{id}/dead", "POST /v1/mailboxes/{id}/dead/{msg}/requeue", "POST /v1/mailboxes/{id}/discard",
 	"GET /v1/owners/{id}/messages", "GET /v1/owners/{id}/messages/{msg}",
 	"register", "registrations", "join", "heartbeat", "update", "leave", "ack", "nack",
 }

@@ -33,7 +33,8 @@ var (
 	OpCountMail   = Operation{PermissionCountMail, false}
 	OpReadDead    = Operation{PermissionDeadLetters, false}
 	OpRequeue     = Operation{PermissionDeadLetters, true}
-	OpReadWaiting = Operation{PermissionDeadLetters, false} // the owner counts as the id
+	OpDiscard     = Operation{PermissionDeadLetters, true}
+	OpReadWaiting = Operation{PermissionDeadLetters, false} // an owner counts as the id
 	OpCancel      = Operation{PermissionDeadLetters, true}  // likewise
 	OpMailUsage   = Operation{PermissionManageMail, false}
 	OpDeleteMail  = Operation{PermissionManageMail, true}

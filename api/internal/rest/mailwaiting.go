@@ -3,6 +3,7 @@ package rest
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"strconv"
 	"time"
 
@@ -16,21 +17,52 @@ import (
 
 // GetWaiting lists the messages that wait for an owner.
 func (s *Mail) GetWaiting(_ context.Context, r *exchange.Request) (exchange.Response, error) {
-	p, after, err := beginNumberedPage(s.Service, r, params.ListKey("waiting").With(r.NS, r.ID))
+	return s.listWaiting(r, "waiting", registry.OwnerMailbox(r.ID), (*registry.Replica).WaitingMessages)
+}
+
+// GetMailboxWaiting lists all pending messages of a mailbox, also those that a reader would not get yet.
+// It delivers none of them.
+func (s *Mail) GetMailboxWaiting(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	return s.listWaiting(r, "pending", r.ID, (*registry.Replica).AllMessages)
+}
+
+// messageLister returns the messages after an offset that wait for an owner or an id.
+type messageLister func(r *registry.Replica, ns, name string, after uint64, limit int, now uint64) []registry.Message
+
+// listWaiting returns a page of the messages that list finds. Their bodies are in mailbox, and the cursors
+// are valid only for listName.
+func (s *Mail) listWaiting(r *exchange.Request, listName, mailbox string, list messageLister) (exchange.Response, error) {
+	p, after, err := beginNumberedPage(s.Service, r, params.ListKey(listName).With(r.NS, r.ID))
 	if err != nil {
 		return exchange.Response{}, err
 	}
+
 	var waiting []registry.Message
 	r.View(func(replica *registry.Replica, mono time.Duration) {
-		waiting = replica.WaitingMessages(r.NS, r.ID, after, p.limit+1, replica.ClusterNow(mono))
+		waiting = list(replica, r.NS, r.ID, after, p.limit+1, replica.ClusterNow(mono))
 	})
-	var page render.WaitingPage
 	fit := min(p.limit, countFitting(waiting))
-	if fit < len(waiting) {
+	more := fit < len(waiting)
+	waiting = waiting[:fit]
+
+	if r.IsUnchanged(pageTag(p, waiting, more, tagWaiting)) {
+		return exchange.Response{Status: http.StatusNotModified}, nil
+	}
+
+	var page render.WaitingPage
+	if more {
 		page.NextCursor = p.nextCursor(r, strconv.FormatUint(waiting[fit-1].Offset, 10))
 	}
-	page.Messages, err = s.ReadMessages(registry.Identity{NS: r.NS, ID: registry.OwnerMailbox(r.ID)}, waiting[:fit])
+	page.Messages, err = s.ReadMessages(registry.Identity{NS: r.NS, ID: mailbox}, waiting)
 	return exchange.OK(page), err
+}
+
+// tagWaiting leaves out the time left, which changes with every request.
+func tagWaiting(tag *params.ETag, m *registry.Message) {
+	tag.Number(m.Offset)
+	tag.Number(uint64(m.Attempts))
+	tag.Text(strconv.FormatBool(m.Ordered))
+	tag.Text(strconv.FormatBool(m.Blocking))
 }
 
 // GetOwnerMessage returns the state of a message to an owner, and the message while it waits.
