@@ -44,6 +44,6 @@ func hintAtMailbox(ctx context.Context, r *command.Client, ns, name string, list
 			return nil
 		}
 	}
-	return []string{fmt.Sprintf("the mailbox of the id %s has %s: see rollcall recv %s",
+	return []string{fmt.Sprintf("the mailbox of the id %s has %s: see rollcall mailbox list %s",
 		name, render.Count(uint64(m.Pending), "pending message"), command.ShellWord(name)+command.NSFlag(ns))}
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/url"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -38,10 +37,10 @@ func newMailboxCmd() *cobra.Command {
 		Use:   "mailbox ID",
 		Short: "Count the messages in a mailbox, or ack and nack them manually",
 		Long: `Count the pending messages in a mailbox. Every id has a mailbox, whether the id is alive or not.
-The subcommands show dead letters and single messages, and ack, nack or requeue messages.`,
-		Example: "  rollcall mailbox web-1\n  rollcall mailbox dead web-1\n  rollcall mailbox ack web-1 --up-to 3681569004873731",
+The subcommands list its messages and dead letters, ack or nack messages, and requeue or discard dead letters.`,
+		Example: "  rollcall mailbox web-1\n  rollcall mailbox list web-1\n  rollcall mailbox dead web-1\n  rollcall mailbox ack web-1 --up-to 3681569004873731",
 	}, c.countMessages, &c.Consistency)
-	cmd.AddCommand(newDeadCmd(), newRequeueCmd(), newMessageCmd(), newAckCmd(), newNackCmd())
+	cmd.AddCommand(newPendingCmd(), newDeadCmd(), newRequeueCmd(), newDiscardCmd(), newMessageCmd(), newAckCmd(), newNackCmd())
 	return cmd
 }
 
@@ -55,6 +54,10 @@ func (c *mailboxCommand) countMessages(cmd *cobra.Command, r *command.Client, ar
 		defer c.HintAtNamesakes(cmd, r, m.ID)
 	}
 	defer command.Hint(cmd, func(ctx context.Context) []string { return hintAtOwner(ctx, r, c.Namespace(), m) })
+	if m.Pending > 1 && !c.WantsJSON() {
+		defer warnOfHold(cmd, r, c.Namespace(), m.ID)
+	}
+
 	return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, wide bool) error {
 		oldest := ""
 		if m.Pending > 0 {
@@ -70,47 +73,6 @@ func (c *mailboxCommand) countMessages(cmd *cobra.Command, r *command.Client, ar
 // does, and refuses wrong ones.
 func mailboxPath(id, rest string) string {
 	return wire.PathMailboxes + "/" + url.PathEscape(id) + rest
-}
-
-func newDeadCmd() *cobra.Command {
-	var c mailboxCommand
-	return c.Bind(&cobra.Command{
-		Use:     "dead ID",
-		Short:   "List the dead letters: messages that were nacked too often",
-		Example: "  rollcall mailbox dead web-1\n  rollcall mailbox requeue web-1 f81d4fae-7dec-11d0-a765-00a0c91e6bf6",
-	}, c.listDeadLetters)
-}
-
-func (c *mailboxCommand) listDeadLetters(cmd *cobra.Command, r *command.Client, args []string) error {
-	all, query := wire.DeadPage{Messages: []wire.Message{}}, url.Values{"limit": {strconv.Itoa(wire.MaxLimit)}}
-	pages, err := command.FetchPages(cmd.Context(), r, mailboxPath(args[0], "/dead"), query, func(page *wire.DeadPage) string {
-		all.Messages = append(all.Messages, page.Messages...)
-		return page.NextCursor
-	})
-	if err != nil {
-		return err
-	}
-	return c.Print(cmd.OutOrStdout(), pages.Result(all), func(w io.Writer, wide bool) error {
-		t := render.NewWideTable(w, wide, "ID", "OFFSET", "ENQUEUED", "FROM", "NACKS", "LAST REASON", "BODY")
-		for _, m := range all.Messages {
-			t.AddRow(m.ID, fmt.Sprint(m.Offset), render.Time(m.EnqueuedAt), m.From, fmt.Sprint(m.Attempts), m.Reason, bodyText(&m))
-		}
-		return t.Print()
-	})
-}
-
-func newRequeueCmd() *cobra.Command {
-	var c mailboxCommand
-	return c.Bind(&cobra.Command{Use: "requeue ID MESSAGE", Short: "Move a dead letter back to the end of its mailbox"}, c.requeueMessage)
-}
-
-func (c *mailboxCommand) requeueMessage(cmd *cobra.Command, r *command.Client, args []string) error {
-	path := mailboxPath(args[0], "/dead/"+url.PathEscape(args[1])+"/requeue")
-	sent, body, err := command.RequestJSON[wire.Sent](cmd.Context(), r, command.Request{Method: "POST", Path: path})
-	if err != nil {
-		return err
-	}
-	return c.Printf(cmd.OutOrStdout(), body, "%s is pending again%s.\n", sent.ID, c.IfWide(": offset %d, revision %d", sent.Offset, sent.Revision))
 }
 
 func newMessageCmd() *cobra.Command {
@@ -160,13 +122,17 @@ func newNackCmd() *cobra.Command {
 	var c mailboxCommand
 	cmd := c.Bind(&cobra.Command{
 		Use:   "nack ID MESSAGE...",
-		Short: "Nack messages: they are redelivered later, or become dead letters after too many attempts",
-		Example: `  rollcall mailbox nack web-1 f81d4fae-7dec-11d0-a765-00a0c91e6bf6 --reason 'no such invoice'
-  rollcall mailbox dead web-1`,
+		Short: "Nack messages: they are retried later, or with --give-up become dead letters",
+		Long: `Nack messages. A message to a program or a device is retried until its TTL is over, and then becomes a dead letter.
+Meanwhile it holds back the later messages, unless it came from a ticket or was sent to a service.
+With --give-up it becomes a dead letter at once, and the later messages continue.`,
+		Example: `  rollcall mailbox nack web-1 f81d4fae-7dec-11d0-a765-00a0c91e6bf6 --reason 'the database is down'
+  rollcall mailbox nack web-1 f81d4fae-7dec-11d0-a765-00a0c91e6bf6 --give-up --reason 'no such invoice'`,
 		Args: command.RequireArgs(2, 1+wire.MaxMessageIDs, "ID MESSAGE..."),
 	}, c.nackMessages)
 	f := cmd.Flags()
-	f.StringVar(&c.nack.Reason, "reason", "", "why the message could not be handled; rollcall mailbox dead shows it")
+	f.StringVar(&c.nack.Reason, "reason", "", "why the message could not be handled; rollcall mailbox list and dead show it")
+	f.BoolVar(&c.nack.GiveUp, "give-up", false, "make dead letters of the messages instead of retrying them")
 	f.Uint32Var(&c.nack.Attempt, "attempt", 0, "number of the failed attempt: the message's nack count when it was read, plus 1; an earlier number has no effect")
 	f.Uint64Var(&c.nack.Epoch, "epoch", 0, fenceUsage)
 	return cmd

@@ -176,7 +176,7 @@ func TestMailboxCommands(t *testing.T) {
 			if !strings.Contains(out, test.want) {
 				t.Errorf("stdout %q, want %q", out, test.want)
 			}
-			isForHint := func(request string) bool { return request == "GET /v1/owners/web-1" }
+			isForHint := func(request string) bool { return strings.HasPrefix(request, "GET /v1/mailboxes/web-1/waiting") }
 			clitest.CheckLines(t, slices.DeleteFunc(slices.Clone(f.RequestLines()), isForHint), test.asked)
 			if out, _ := rollcall.Run(t, 0, append(strings.Fields(line), "-o", "json")...); out != test.answer+"\n" {
 				t.Errorf("as JSON %q", out)

@@ -51,6 +51,7 @@ func newRecvCmd() *cobra.Command {
 		Short: "Read the messages of a mailbox",
 		Long: `Read the messages of a mailbox in the order in which they were sent. Reading does not remove messages; --ack
 acknowledges the messages that were printed. A gap line marks messages that were dropped before they were read.
+A nacked message comes again after a pause, and may hold back the later ones; rollcall mailbox list shows them all.
 With --follow the command runs until Ctrl-C, and -o json prints one page per line.`,
 		Example: "  rollcall recv web-1\n  rollcall recv web-1 --ack --follow\n  rollcall recv web-1 --wait 30s -o json",
 	}, c.receiveMessages)
@@ -117,6 +118,10 @@ func (c *recvCommand) receivePage(cmd *cobra.Command, r *command.Client, id stri
 	if err := c.printPage(cmd, page, result); err != nil {
 		return err
 	}
+	if !c.WantsJSON() {
+		c.explainPage(cmd, r, id, page)
+	}
+
 	c.after = page.Next
 	if c.ack {
 		for _, m := range page.Messages {
@@ -199,14 +204,27 @@ func (c *recvCommand) dropPrinted(page *wire.MessagesPage) (dropped bool) {
 // printPage prints a page, or result with -o json. With --follow it prints nothing for an
 // empty page.
 func (c *recvCommand) printPage(cmd *cobra.Command, page *wire.MessagesPage, result any) error {
-	switch nothing := len(page.Messages) == 0 && page.Gap == nil; {
-	case nothing && c.follow:
-		return nil
-	case nothing && !c.WantsJSON():
-		fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: there is no message to read now")
+	if len(page.Messages) == 0 && page.Gap == nil && c.follow {
 		return nil
 	}
 	return c.Print(cmd.OutOrStdout(), result, func(w io.Writer, wide bool) error { return printMessages(w, page, wide) })
+}
+
+// explainPage says why a page is empty, or why no messages follow it.
+func (c *recvCommand) explainPage(cmd *cobra.Command, r *command.Client, id string, page *wire.MessagesPage) {
+	if len(page.Messages) > 0 {
+		if !c.ack { // an ack ends the hold
+			printHold(cmd, c.Namespace(), id, page.Messages)
+		}
+		return
+	}
+	if c.follow { // it prints a failed message once that is due
+		return
+	}
+
+	if held := warnOfHold(cmd, r, c.Namespace(), id); !held && page.Gap == nil {
+		warn(cmd, "there is no message to read now")
+	}
 }
 
 func (c *recvCommand) query(limit int, wait time.Duration) url.Values {

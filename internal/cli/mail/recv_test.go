@@ -90,11 +90,11 @@ func TestRecvFollowDoesNotSpin(t *testing.T) {
 		}
 		defer client.Close()
 		ctx, cancel := context.WithCancel(t.Context())
-		var out bytes.Buffer
+		var out, errOut bytes.Buffer
 		cmd := newRecvCmd()
 		cmd.SetContext(ctx)
 		cmd.SetOut(&out)
-		cmd.SetErr(io.Discard)
+		cmd.SetErr(&errOut)
 		follow := &recvCommand{follow: true, limit: 1, wait: wire.DefaultWait}
 		ended := make(chan error, 1)
 		go func() { ended <- follow.followMailbox(cmd, &command.Client{Client: client}, "web-1") }()
@@ -115,6 +115,9 @@ func TestRecvFollowDoesNotSpin(t *testing.T) {
 		if got := strings.TrimPrefix(out.String(), first); got != "1970-01-01 00:00:00.000 UTC  m7  nacked 2 times\n    1\n" {
 			t.Errorf("then printed\n%s", got)
 		}
+		if got := strings.Count(errOut.String(), "holds back later messages"); got != 2 {
+			t.Errorf("got %d warnings of the hold, want one for each of 2 nacks", got)
+		}
 		cancel()
 		if err := <-ended; err != nil {
 			t.Error(err)
@@ -122,7 +125,7 @@ func TestRecvFollowDoesNotSpin(t *testing.T) {
 	})
 }
 
-// unsettled is a mailbox with a nacked message that is due again.
+// unsettled is a mailbox with a blocking message that is due again.
 type unsettled struct {
 	asked atomic.Int64
 
@@ -134,7 +137,7 @@ func (u *unsettled) RoundTrip(r *http.Request) (*http.Response, error) {
 	u.asked.Add(1)
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	page := fmt.Sprintf(`{"messages":[{"id":"m7","offset":7,"body":1,"enqueued_at":"1970-01-01T00:00:00Z","attempts":%d}],`+
+	page := fmt.Sprintf(`{"messages":[{"id":"m7","offset":7,"body":1,"enqueued_at":"1970-01-01T00:00:00Z","attempts":%d,"blocking":true}],`+
 		`"next":7,"gap":{"from":3,"to":6,"cause":"expired"}}`, u.nacks)
 	return &http.Response{
 		StatusCode: http.StatusOK, Request: r, Body: io.NopCloser(strings.NewReader(page)),

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -41,21 +40,23 @@ func newListCmd() *cobra.Command {
 }
 
 func (c *waitingCommand) listMessages(cmd *cobra.Command, r *command.Client, args []string) error {
-	all, query := wire.WaitingPage{Messages: []wire.Message{}}, c.Query()
-	query.Set("limit", strconv.Itoa(wire.MaxLimit))
-	pages, err := command.FetchPages(cmd.Context(), r, waitingPath(args), query, func(page *wire.WaitingPage) string {
-		all.Messages = append(all.Messages, page.Messages...)
-		return page.NextCursor
-	})
+	list, err := fetchMessages(cmd.Context(), r, waitingPath(args), c.Query())
 	if err != nil {
 		return err
 	}
-	command.WarnOfStaleness(cmd.ErrOrStderr(), pages.Header)
+	command.WarnOfStaleness(cmd.ErrOrStderr(), list.pages.Header)
 
 	defer command.Hint(cmd, func(ctx context.Context) []string {
-		return hintAtMailbox(ctx, r, c.Namespace(), args[0], len(all.Messages))
+		return hintAtMailbox(ctx, r, c.Namespace(), args[0], len(list.Messages))
 	})
-	return c.Print(cmd.OutOrStdout(), pages.Result(all), func(w io.Writer, _ bool) error { return printWaiting(w, all.Messages...) })
+	if !c.WantsJSON() {
+		defer warnOfDeadLetters(cmd, r, c.Namespace(), args[0])
+		if len(list.Messages) > 0 {
+			defer warnOfHold(cmd, r, c.Namespace(), args[0])
+		}
+	}
+
+	return c.Print(cmd.OutOrStdout(), list.result(), func(w io.Writer, _ bool) error { return printWaiting(w, list.Messages...) })
 }
 
 func printWaiting(w io.Writer, messages ...wire.Message) error {
@@ -82,9 +83,14 @@ limited time (see the setting tombstone-age). The exit code is 3 if the cluster 
 
 func (c *waitingCommand) showMessage(cmd *cobra.Command, r *command.Client, args []string) error {
 	m, body, err := command.RequestJSON[wire.OwnerMessage](cmd.Context(), r, command.Request{Path: waitingPath(args), Query: c.Query()})
+	gone := isUnknownMessage(err) || err == nil && m.State == "expired"
+	if gone && !c.WantsJSON() { // a dead letter outlasts its original
+		defer warnOfDeadCopy(cmd, r, c.Namespace(), args[0], args[1])
+	}
 	if err != nil {
 		return err
 	}
+
 	if err := c.Printf(cmd.OutOrStdout(), body, "%s is %s.\n", m.ID, m.State); err != nil || m.Message == nil || c.WantsJSON() {
 		return err
 	}
@@ -96,7 +102,7 @@ func newCancelCmd() *cobra.Command {
 	return c.Bind(&cobra.Command{
 		Use:   "cancel OWNER MESSAGE",
 		Short: "Cancel a message that waits for an owner",
-		Long: `Cancel a message to an owner, with the copies that its devices have not acknowledged. It then counts as expired.
+		Long: `Cancel a message to an owner, with its devices' pending copies and dead letters. It then counts as expired.
 A device that has already received it may still act on it. The exit code is 1 if a device has acknowledged the message,
 and 3 if the cluster does not know it.`,
 		Example: "  rollcall mail cancel valve-7 f81d4fae-7dec-11d0-a765-00a0c91e6bf6",
@@ -104,16 +110,25 @@ and 3 if the cluster does not know it.`,
 }
 
 func (c *waitingCommand) cancelMessage(cmd *cobra.Command, r *command.Client, args []string) error {
+	wasDead := false
+	if !c.WantsJSON() {
+		wasDead = isDeadCopy(cmd.Context(), r, args[0], args[1])
+		defer warnOfDeadLetters(cmd, r, c.Namespace(), args[0])
+	}
+
 	done, body, err := command.RequestJSON[wire.Canceled](cmd.Context(), r, command.Request{Method: http.MethodDelete, Path: waitingPath(args)})
 	if err != nil {
 		return err
 	}
+
 	switch {
 	case done.State == "acked":
 		return errors.Join(c.Printf(cmd.OutOrStdout(), body, "Copies canceled on other devices: %d.\n", done.Deleted),
 			fmt.Errorf("it is too late to cancel %s: a device has acknowledged it", done.ID))
 	case done.Deleted == 0:
 		return c.Printf(cmd.OutOrStdout(), body, "%s was no longer waiting: it had expired, failed or been canceled.\n", done.ID)
+	case wasDead:
+		return c.Printf(cmd.OutOrStdout(), body, "%s had become a dead letter, which is deleted.\n", done.ID)
 	case done.Deleted > 1:
 		return c.Printf(cmd.OutOrStdout(), body, "%s is canceled, but a device that is online may have fetched it already.\n", done.ID)
 	}
