@@ -93,7 +93,7 @@ export async function sendMessage(node, to, body, from = 'billing') {
 }
 
 /**
- * Sends a message, and gives it back until it is a dead letter.
+ * Sends a message, gives it up, and returns its id.
  * @param {RollcallNode} node
  * @param {string} to
  * @param {unknown} body
@@ -101,10 +101,8 @@ export async function sendMessage(node, to, body, from = 'billing') {
  */
 export async function sendDeadLetter(node, to, body, reason) {
   const id = await sendMessage(node, to, body);
-  await eventually(async () => {
-    const { dead } = await node.request('POST', `/v1/mailboxes/${to}/nack`, { ids: [id], reason });
-    assert.equal(dead, 1);
-  });
+  await node.request('POST', `/v1/mailboxes/${to}/nack`, { ids: [id], reason, give_up: true });
+  return id;
 }
 
 const RENEW_EVERY_MS = 3000;

@@ -139,7 +139,7 @@ test('a device shows all its waiting mail once, and looking delivers nothing', a
   const { messages: [{ id, offset }] } = await node.request('GET', '/v1/mailboxes/ann-phone/messages');
   await node.request('POST', '/v1/mailboxes/ann-phone/nack', { ids: [id] });
   await tab.visit('#/owners/ann', /^ann is offline$/);
-  await tab.expectText('.waiting-mail', /^1 message waits To ann-phone from billing .* nacked 1 time "wake"$/);
+  await tab.expectText('.waiting-mail', /^1 message waits To ann-phone from billing .* nacked 1 time .*"wake"$/);
   assert.equal((await node.request('POST', '/v1/mailboxes/ann-phone/ack', { up_to: offset })).pending, 1);
 });
 

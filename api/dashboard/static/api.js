@@ -10,6 +10,7 @@ import { redraw } from './ui.js';
  * @property {Query} [query] empty values are left out
  * @property {string} [method]
  * @property {unknown} [body]
+ * @property {string} [etag] of a body that the caller has. If that is current, the body of the response is null
  * @property {AbortSignal} [signal]
  * @property {number} [timeoutMs]
  * @property {(this: any, key: string, value: any, context?: any) => any} [reviver] is passed to JSON.parse
@@ -19,6 +20,7 @@ import { redraw } from './ui.js';
 export const UNKNOWN_MS = Number.MAX_SAFE_INTEGER;
 
 const REQUEST_TIMEOUT_MS = 15_000;
+const NOT_MODIFIED = 304;
 
 /** @type {Record<string, string>} Proxies pass these second paths of a route. See apipath.Alias. */
 const ALIASES = {
@@ -93,7 +95,7 @@ function adjustClock(headers, sentAt) {
  * @param {string} path
  * @param {Options} options
  */
-async function sendRequest(path, { query = {}, method = 'GET', body, signal }) {
+async function sendRequest(path, { query = {}, method = 'GET', body, etag, signal }) {
   const url = new URL(path, location.origin + location.pathname);
   for (const [name, value] of Object.entries(query)) {
     if (value !== undefined && value !== null && value !== '') url.searchParams.set(name, String(value));
@@ -101,10 +103,11 @@ async function sendRequest(path, { query = {}, method = 'GET', body, signal }) {
   const headers = new Headers({ Accept: 'application/json' });
   if (token) headers.set('Authorization', `Bearer ${token}`);
   if (body !== undefined) headers.set('Content-Type', 'application/json');
+  if (etag) headers.set('If-None-Match', etag);
   const sentAt = Date.now();
   const response = await fetch(url, { method, headers, signal, body: JSON.stringify(body), cache: 'no-store', redirect: 'error' })
     .catch(throwNoAnswer);
-  if (response.ok) {
+  if (response.ok || response.status === NOT_MODIFIED) {
     adjustClock(response.headers, sentAt);
     return response;
   }
@@ -142,7 +145,8 @@ export async function requestWithHeaders(path, options = {}) {
   const deadline = startDeadline(options.signal, options.timeoutMs ?? REQUEST_TIMEOUT_MS);
   try {
     const response = await sendRequest(path, { ...options, signal: deadline.signal });
-    const body = await response.text().then((text) => JSON.parse(text, options.reviver)).catch(throwNoAnswer);
+    const parse = (/** @type {string} */ text) => (response.status === NOT_MODIFIED ? null : JSON.parse(text, options.reviver));
+    const body = await response.text().then(parse).catch(throwNoAnswer);
     if (options.signal?.aborted) throwNoAnswer();
     return { body, headers: response.headers };
   } finally {

@@ -234,7 +234,7 @@ function mailLead(mailboxes, dead, byAge) {
   if (dead) {
     const first = mailboxes.find((mailbox) => mailbox.dead);
     const count = formatCount(dead, 'dead letter');
-    sentences.push(html`${first ? html`<a href=${href('mail', first.id)}>${count}</a>` : count} ${dead === 1 ? 'was' : 'were'} nacked too often.`);
+    sentences.push(html`${first ? html`<a href=${href('mail', first.id)}>${count}</a>` : count} ${dead === 1 ? 'is' : 'are'} not retried.`);
   }
   return sentences;
 }
