@@ -107,7 +107,7 @@ func TestNacksAndDeadLetters(t *testing.T) {
 	c.mail("a", `{"id":"`+firstUUID+`","body":"x"}`)
 	c.mail("a", `{"id":"`+secondUUID+`","body":"y"}`)
 	for attempt := 1; attempt <= 5; attempt++ {
-		body := fmt.Sprintf(`{"ids":["%s"],"attempt":%d,"reason":"try %d"}`, firstUUID, attempt, attempt)
+		body := fmt.Sprintf(`{"ids":["%s"],"attempt":%d,"reason":"try %d","unordered":true,"give_up":%t}`, firstUUID, attempt, attempt, attempt == 5)
 		nacked := into[wire.Nacked](c.do("POST", boxOfA+"/nack", body).is(200))
 		if nacked.Nacked != 1 || (nacked.Dead == 1) != (attempt == 5) {
 			t.Fatalf("nacked %+v", nacked)
@@ -159,9 +159,7 @@ func TestDeadPages(t *testing.T) {
 	for i := range 5 {
 		id := fmt.Sprintf("018f4e2c-7b1a-7c3e-9d2f-00000000000%d", i)
 		c.mail("a", `{"id":"`+id+`","body":1}`)
-		for range 5 {
-			c.do("POST", boxOfA+"/nack", `{"ids":["`+id+`"]}`).is(200)
-		}
+		c.do("POST", boxOfA+"/nack", `{"ids":["`+id+`"],"give_up":true}`).is(200)
 	}
 	var got []uint64
 	cursor := ""
@@ -294,9 +292,7 @@ func TestMailInCBOR(t *testing.T) {
 	if text := string(c.read(boxOfA + "/messages").Messages[0].Body); !json.Valid([]byte(text)) {
 		t.Errorf("body %s", text)
 	}
-	for range 5 {
-		c.do("POST", boxOfA+"/nack", `{"ids":["`+firstUUID+`"]}`).is(200)
-	}
+	c.do("POST", boxOfA+"/nack", `{"ids":["`+firstUUID+`"],"give_up":true}`).is(200)
 	page.Messages = nil
 	if err := cbor.Unmarshal(c.do("GET", boxOfA+"/dead", "", header("Accept", wire.TypeCBOR)).is(200).body, &page); err != nil {
 		t.Fatal(err)

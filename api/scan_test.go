@@ -126,10 +126,7 @@ func TestMailboxesHaveOnlyTheIDsOfTheToken(t *testing.T) {
 		n.sendTo("other", "web-9")
 		n.do(&registry.Ack{NS: "default", ID: "read", Messages: []registry.MessageID{n.sendTo("default", "read")}})
 		poison := n.sendTo("default", "db-1")
-		for range 5 {
-			n.do(&registry.Nack{NS: "default", ID: "db-1", Messages: []registry.MessageID{poison}})
-			n.pass(time.Minute)
-		}
+		n.do(&registry.Nack{NS: "default", ID: "db-1", Messages: []registry.MessageID{poison}, GiveUp: true})
 		for _, id := range []string{"web-2", "web", "web-10", "web-1", "web-2"} {
 			n.sendTo("default", id)
 			n.pass(time.Second)

@@ -110,7 +110,7 @@ func TestTwoSessionsMayShareAnEpoch(t *testing.T) {
 		c.mail("a", `{"body":1}`)
 	}
 	tabs[0].pushedOffsets("a", 100)
-	c.do("POST", boxOfA+"/nack", `{"ids":["`+c.read(boxOfA + "/messages?limit=1").Messages[0].ID+`"]}`).is(200)
+	c.do("POST", boxOfA+"/nack", `{"ids":["`+c.read(boxOfA + "/messages?limit=1").Messages[0].ID+`"],"unordered":true}`).is(200)
 	n.pass(time.Second)
 	tabs[0].pushedOffsets("a", 1)
 	for seq := range 20 {
@@ -153,7 +153,7 @@ func TestAckWithoutEpochIsFenced(t *testing.T) {
 }
 
 // TestNackedMailComesAgain checks that a nacked message is pushed again after its
-// back-off, once for each nack, and does not delay new messages.
+// back-off, once for each nack, and that an unordered nack does not delay new messages.
 func TestNackedMailComesAgain(t *testing.T) {
 	n, c := newServer(t)
 	l := c.openJSONSession()
@@ -166,7 +166,7 @@ func TestNackedMailComesAgain(t *testing.T) {
 	for _, m := range c.read(boxOfA + "/messages").Messages {
 		ids = append(ids, m.ID)
 	}
-	nack := func(ids []string) { l.request("nack", object{"id": "a", "epoch": epoch, "ids": ids}).ok(t) }
+	nack := func(ids []string) { l.request("nack", object{"id": "a", "epoch": epoch, "ids": ids, "unordered": true}).ok(t) }
 	nack(ids)
 	c.mail("a", `{"body":"new"}`)
 	if got := l.pushedOffsets("a", 1); got != "101" {
