@@ -2,7 +2,7 @@ import { extend } from './copy.js';
 import type { Listener } from './emitter.js';
 import { RollcallError } from './errors.js';
 import { stopwatch } from './machine.js';
-import { maxRemembered, Receipts } from './receipts.js';
+import { Receipts } from './receipts.js';
 import type { Session } from './session.js';
 import type { Socket } from './socket.js';
 import { after, inNewTask } from './time.js';
@@ -24,6 +24,7 @@ export type Router = (room: string | undefined, waiting: number, strict: boolean
 
 type Delivery = Mail & { age: () => number };
 
+const maxRemembered = 10_000; // messages that wait, ids of handled ones, and unconfirmed acks; a mailbox holds as many
 const listenerWait = 3000; // for the application to add the listener of a strict message
 const maxBusy = 50; // ms of handling, after which heartbeats and acks get a turn
 
@@ -121,6 +122,7 @@ export class Inbox {
         if (mail.ordered) void this.#rewind();
       }
       this.#waiting.delete(mail.id);
+      if (this.#receipts.size >= maxRemembered) await this.#receipts.sending;
 
       // Awaiting a handler that blocks runs no timer and reads no frame.
       this.#busyFor += performance.now() - began;

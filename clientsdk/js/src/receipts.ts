@@ -4,8 +4,6 @@ import type { Session } from './session.js';
 import type { Socket } from './socket.js';
 import type { Mail, Request } from './wire.js';
 
-/** Limits each of an inbox's collections of messages. A mailbox holds as many. */
-export const maxRemembered = 10_000;
 const maxIDs = 1000; // of the requests in flight
 const maxRequests = 32;
 
@@ -26,6 +24,11 @@ export class Receipts {
     this.#session = session;
   }
 
+  /** The number of acks and nacks without a definite response. */
+  get size(): number {
+    return this.#unconfirmed.size;
+  }
+
   ack({ id }: Mail): void {
     this.#add(id, { op: 'ack' });
   }
@@ -36,8 +39,7 @@ export class Receipts {
   }
 
   #add(id: string, request: Request): void {
-    // Beyond the limit a message stays pending, so the next socket gets it again.
-    if (this.#unconfirmed.size < maxRemembered) this.#unconfirmed.set(id, request);
+    this.#unconfirmed.set(id, request);
     this.sending ??= this.#sendAll();
   }
 

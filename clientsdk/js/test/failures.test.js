@@ -176,13 +176,40 @@ test('a failure costs a few pushes, however long the backlog is', async (t) => {
   assert(network.pushes <= 1.2 * limit, `got ${network.pushes} pushes, want about ${limit} at most`);
 });
 
-test('a backlog beyond what the client keeps loses no message', async (t) => {
-  const large = await startDev('--mailbox-messages=20000');
-  t.after(() => large.kill());
-  const { reader, pending } = await backlog(t, 10_001, { nodes: [large], ttl: 120_000 });
-  const calls = listen(reader, () => false);
-  await becomes(pending, 0);
-  assert.deepEqual(calls, range(10_001));
+describe('a mailbox with more messages than the client keeps', () => {
+  const limit = 10_000;
+
+  async function largeBacklog(t, count) {
+    const large = await startDev('--mailbox-messages=20000');
+    try {
+      return await backlog(t, count, { nodes: [large], ttl: 120_000 });
+    } finally {
+      t.after(() => large.kill()); // after its clients have closed
+    }
+  }
+
+  test('loses no message', async (t) => {
+    const { reader, pending } = await largeBacklog(t, limit + 1);
+    const calls = listen(reader, () => false);
+    await becomes(pending, 0);
+    assert.deepEqual(calls, range(limit + 1));
+  });
+
+  test('waits for its acks', async (t) => {
+    const { reader, network, sender, pending } = await largeBacklog(t, limit);
+    network.refuse = network.socket.refuse = { op: 'ack', code: 'overloaded' };
+    const calls = listen(reader, () => false);
+    await becomes(() => calls.length, limit);
+
+    const { pushes } = network;
+    await sender.send({ id: 'valve' }, limit);
+    await becomes(() => network.pushes > pushes, true);
+    assert.equal(calls.length, limit);
+
+    network.refuse = network.socket.refuse = undefined;
+    await becomes(pending, 0);
+    assert.deepEqual(calls, range(limit + 1));
+  });
 });
 
 test(`random failures, broken sockets and a killed leader keep the order (SEED=${seed})`, async (t) => {

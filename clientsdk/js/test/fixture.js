@@ -45,7 +45,8 @@ export class Network {
         network.sent.push(frame);
         if (frame.op === network.loseResponseTo) [this.#doomed, network.loseResponseTo] = [frame.rid, undefined];
         if (frame.op !== this.refuse?.op || frame.id !== (this.refuse.id ?? frame.id)) return super.send(text);
-        setImmediate(() => this.emit('message', JSON.stringify({ op: 'error', rid: frame.rid, code: this.refuse.code })));
+        const { code } = this.refuse; // a test may end the refusals before the response
+        setImmediate(() => this.emit('message', JSON.stringify({ op: 'error', rid: frame.rid, code })));
       }
 
       emit(name, ...args) {
