@@ -100,7 +100,9 @@
 // Mail:
 //
 //	mail.go                         Message, and the reads of mailboxes
-//	mail_commands.go                Send, Ack, Nack, Redeliver and Requeue
+//	mail_commands.go                Send, Ack and Redeliver
+//	mail_failures.go                Nack, Requeue and Discard
+//	mail_trouble.go                 the mailboxes whose mail fails or expires
 //	mail_deliver.go                 Deliver, which copies a message to devices or members
 //	mail_senders.go, mail_usage.go  charge, limit, delete and count mail by sender or recipient
 //	mail_tombstones.go              fits the tombstones to the disk
