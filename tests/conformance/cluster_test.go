@@ -8,7 +8,9 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
@@ -17,13 +19,17 @@ import (
 
 const nodes = 3
 
-// nodeFault is what happens to one node of a cluster.
+// clusterPause is longer than a TTL, and than the default timeout of every client.
+const clusterPause = 15 * time.Second
+
+// nodeFault is what happens to one node of a cluster, or to all.
 type nodeFault int
 
 const (
 	noFault nodeFault = iota
 	freezeFollower
 	killLeader
+	pauseAllNodes
 )
 
 // cluster is shared by all trials with the same nodeFault.
@@ -40,7 +46,7 @@ type cluster struct {
 
 func startClusters(t *testing.T) map[nodeFault]*cluster {
 	t.Helper()
-	clusters := map[nodeFault]*cluster{noFault: {}, freezeFollower: {}, killLeader: {}}
+	clusters := map[nodeFault]*cluster{noFault: {}, freezeFollower: {}, killLeader: {}, pauseAllNodes: {}}
 	clusters[noFault].secured = clustertest.New(t, localcluster.Config{Binary: rollcall, Size: 1}).Secure().Start()
 	var err error
 	for fault, c := range clusters {
@@ -77,9 +83,13 @@ func (c *cluster) enrol() (ready func()) {
 	return sync.OnceFunc(c.unready.Done)
 }
 
-// inject returns when the victim has failed and another node leads.
+// inject returns when the victim has failed and another node leads, or when all nodes are paused.
 func (c *cluster) inject(ctx context.Context, fault nodeFault) error {
 	c.unready.Wait()
+	if fault == pauseAllNodes {
+		return c.pause()
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	victim, leader := c.Nodes[c.victim], c.victim
@@ -107,4 +117,15 @@ func (c *cluster) inject(ctx context.Context, fault nodeFault) error {
 		}
 		return err
 	})
+}
+
+// pause stops all nodes. They continue by themselves after clusterPause.
+func (c *cluster) pause() error {
+	for _, n := range c.Nodes {
+		if err := n.Suspend(); err != nil {
+			return err
+		}
+		time.AfterFunc(clusterPause, func() { n.Signal(syscall.SIGCONT) })
+	}
+	return nil
 }

@@ -185,8 +185,12 @@ func listen(ctx context.Context, client *clientsdk.Client, r clientsdk.Registrat
 		say("got-"+body, "")
 		for body == "slow" && lines.Scan() && lines.Text() != "continue" {
 		}
-		if body == "flaky" && m.Attempts == 0 {
+
+		switch {
+		case body == "flaky" && m.Attempts == 0, body == "open" && m.Attempts < failuresOfOpen:
 			return errors.New("jammed")
+		case body == "nonsense":
+			return clientsdk.GiveUp(errors.New("no such command"))
 		}
 		return err
 	})

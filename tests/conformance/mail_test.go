@@ -12,6 +12,9 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 )
 
+// failuresOfOpen is how often the drivers fail the message "open". Its retries take 13 s.
+const failuresOfOpen = 6
+
 // post sends a message to the driver, and returns its id.
 func (t *trial) post(m clientsdk.Message) string {
 	t.Helper()
@@ -48,6 +51,63 @@ func strictOrder(t *trial) {
 	t.post(clientsdk.Message{Body: "close"})
 	t.start()
 	t.expectHandled("flaky", "flaky", "close")
+}
+
+// postAll sends messages before the driver starts, so that it fetches them together. A device gets them as their owner.
+func (t *trial) postAll(bodies ...string) (ids []string) {
+	t.Helper()
+	for _, body := range bodies {
+		m := clientsdk.Message{Body: body}
+		if t.role != "device" {
+			ids = append(ids, t.post(m))
+			continue
+		}
+
+		delivered, err := t.cluster.admin.SendToOwner(t.Context(), t.name, m)
+		must(t.T, err)
+		ids = append(ids, delivered.ID)
+	}
+	return ids
+}
+
+// failureOrder lets a message fail more often than a person's may. The later ones wait, whether the
+// client has fetched them ahead or they are sent meanwhile.
+func failureOrder(t *trial) {
+	t.postAll("open", "close", "report")
+	t.start()
+	t.awaitEvent(0, "got-open")
+	t.postAll("last")
+
+	want := slices.Repeat([]string{"open"}, failuresOfOpen+1)
+	t.expectHandled(append(want, "close", "report", "last")...)
+}
+
+// giveUp shows that a bad message becomes a dead letter at its first attempt, and lets the next pass.
+func giveUp(t *trial) {
+	ids := t.postAll("nonsense", "close")
+	t.start()
+	t.awaitState(ids[0], "dead")
+	t.awaitState(ids[1], "acked")
+
+	t.postAll("last")
+	t.expectHandled("nonsense", "close", "last")
+}
+
+// settleInPause lets the driver ack one message and nack the next while all nodes are paused.
+// It must survive that, repeat only the failed message, and keep the order.
+func settleInPause(t *trial) {
+	ids := t.postAll("slow", "flaky", "close")
+	t.start()
+	t.awaitEvent(0, "got-slow")
+
+	t.ready()
+	must(t.T, t.cluster.strike())
+	fmt.Fprintln(t.input, "continue")
+
+	t.expectHandled("slow", "flaky", "flaky", "close")
+	for _, id := range ids {
+		t.awaitState(id, "acked")
+	}
 }
 
 func busyListener(t *trial) {

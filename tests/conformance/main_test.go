@@ -13,9 +13,9 @@
 //   - send sends {"a":1} to NAME, as a strict message.
 //   - command prints "ready" once it has reached the cluster. After the line "continue" it prints "sending", and sends
 //     "unlock" with the TTL in DRIVER_TTL_MS, and then "next", to NAME. It prints "expired" if the first send fails.
-//   - listen registers NAME and prints "got-BODY" for each message. It fails the first attempt of "flaky",
-//     and handles "slow" until it reads the line "continue".
-//   - device is like listen, with NAME as its owner too. Python uses background_acks. DRIVER_TTL_MS sets its TTL.
+//   - listen registers NAME and prints "got-BODY" for each message. It fails the first attempt of "flaky" and the
+//     first six of "open", gives "nonsense" up, and handles "slow" until it reads the line "continue".
+//   - device is like listen, with NAME as its owner too. DRIVER_TTL_MS sets its TTL.
 //   - watch prints the type and the id of each event of the service NAME.
 //   - fleet starts clients one after another, within a third of the TTL. Each holds leases and locks whose names
 //     begin with NAME, and prints "told" for a lock that it loses. DRIVER_FLEET has the three numbers.
@@ -117,7 +117,7 @@ func TestConformance(t *testing.T) {
 		}
 	}
 	var running sync.WaitGroup
-	for _, fault := range []nodeFault{freezeFollower, killLeader, noFault} {
+	for _, fault := range []nodeFault{freezeFollower, killLeader, pauseAllNodes, noFault} {
 		cluster := clusters[fault]
 		running.Go(func() {
 			var users sync.WaitGroup

@@ -28,6 +28,8 @@ var scenarios = []struct {
 	{"release-in-outage", "lock lease", noFault, releaseInOutage},
 	{"cron-in-outage", "cron", noFault, cronInOutage},
 	{"strict-order", "listen", noFault, strictOrder},
+	{"failure-order", "listen device", noFault, failureOrder},
+	{"give-up", "listen device", noFault, giveUp},
 	{"busy-listener", "listen", noFault, busyListener},
 	{"paused-listener", "listen", noFault, pausedListener},
 	{"idle-listener", "listen", noFault, idleListener},
@@ -59,6 +61,7 @@ var scenarios = []struct {
 	{"failover", "lock lease", killLeader, holderLosesNode},
 	{"failover", "watch", killLeader, watchLosesNode},
 	{"failover-waiter", "lock", killLeader, waiterLosesNode},
+	{"paused-cluster", "listen device", pauseAllNodes, settleInPause},
 }
 
 // idle shows that a healthy client causes no refusal, and that half a minute without work costs a

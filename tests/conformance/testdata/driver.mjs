@@ -5,7 +5,7 @@ import { createInterface } from 'node:readline';
 import { setTimeout } from 'node:timers/promises';
 
 import { connectFromEnv } from '../../../clientsdk/js/dist/node.js';
-import { connect, RollcallError } from '../../../clientsdk/js/dist/rollcall.js';
+import { connect, GiveUp, RollcallError } from '../../../clientsdk/js/dist/rollcall.js';
 import WebSocket from '../../../clientsdk/js/node_modules/ws/wrapper.mjs';
 
 function say(event, value = '', at = process.hrtime.bigint()) {
@@ -33,14 +33,15 @@ async function command(client, id) {
 
 async function listen(lease) {
   let resume;
-  let jammed = false;
+  const failuresLeft = { flaky: 1, open: 6 };
   lease.on('message', async ({ body }) => {
     say(`got-${body}`);
     if (body === 'slow') await new Promise((resolve) => (resume = resolve));
-    if (body === 'flaky' && !jammed) {
-      jammed = true;
+    if (failuresLeft[body] > 0) {
+      failuresLeft[body]--;
       throw new Error('jammed');
     }
+    if (body === 'nonsense') throw new GiveUp('no such command');
   });
   for await (const line of createInterface({ input: process.stdin })) if (line === 'continue') resume();
 }

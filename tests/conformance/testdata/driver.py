@@ -8,6 +8,8 @@ import time
 
 import rollcall
 
+FAILURES = {"flaky": 1, "open": 6}  # by the body of a message
+
 
 def say(event, value="", at=None):
     os.write(1, f"{at or time.monotonic_ns()} {event} {value}\n".encode())
@@ -45,8 +47,10 @@ def listen(messages):
         say(f"got-{message.body}")
         while message.body == "slow" and input() != "continue":
             pass
-        if message.body == "flaky" and not message.attempts:
+        if message.attempts < FAILURES.get(message.body, 0):
             message.nack("jammed")
+        elif message.body == "nonsense":
+            message.give_up("no such command")
         else:
             message.ack()
 
@@ -92,7 +96,7 @@ def drive(client, role, name):
         listen(client.register(name).messages())
     elif role == "device":
         options = {"ttl": int(ms) / 1000} if (ms := os.getenv("DRIVER_TTL_MS")) else {}
-        listen(client.start(name, owner=name, **options).messages(background_acks=True))
+        listen(client.start(name, owner=name, **options).messages())
     elif role == "command":
         command(client, name)
     elif role == "fleet":
