@@ -42,6 +42,7 @@ const (
 	SourceCertificate = "certificate" // a checked certificate expires soon; the kind is SubjectInstance
 	SourceJob         = "job"         // a job is overdue, and a registered lease has its id; the kind is SubjectJob
 	SourceRelease     = "release"     // a program has never passed its check, so it has no lease; the kind is SubjectInstance
+	SourceMail        = "mail"        // messages fail, are dead letters or have expired unread; the kind is SubjectInstance
 )
 
 // Subject is what an incident or an expectation is about.
@@ -79,10 +80,26 @@ type Incident struct {
 	Failures []Failure `json:"failures,omitempty"` // oldest first
 	Unlisted int       `json:"unlisted,omitempty"` // failures beyond those
 
+	// Mailboxes has the mailboxes in trouble, with SourceMail. Only the route of a single incident has more than ten.
+	Mailboxes         []IncidentMailbox `json:"mailboxes,omitempty"`
+	UnlistedMailboxes int               `json:"unlisted_mailboxes,omitempty"` // mailboxes beyond those
+
 	Flapping  bool       `json:"flapping,omitempty"`
 	Silenced  bool       `json:"silenced,omitempty"`
 	Dismissal *Dismissal `json:"dismissal,omitempty"`
 }
+
+// IncidentMailbox counts the messages in trouble of one id, or of an owner with that name.
+type IncidentMailbox struct {
+	ID      string `json:"id"`
+	Failing int    `json:"failing,omitempty"` // nacked messages, of which one has failed for a minute
+	Held    int    `json:"held,omitempty"`    // messages that wait behind those
+	Dead    int    `json:"dead,omitempty"`    // dead letters
+	Expired int    `json:"expired,omitempty"` // messages that expired unread with the default TTL
+}
+
+// InTrouble reports whether the mailbox has a failing, dead or expired message.
+func (b IncidentMailbox) InTrouble() bool { return b.Failing+b.Dead+b.Expired > 0 }
 
 // Failure is what happened to one id during an incident.
 type Failure struct {

@@ -2,7 +2,7 @@ package incident
 
 import "github.com/rollcall/rollcall/api/wire"
 
-// Covers reports whether a silence matches the subject of an incident, or one of its failures.
+// Covers reports whether a silence matches the subject of an incident, or one of its failures or mailboxes.
 func Covers(s wire.Silence, in *wire.Incident) bool {
 	c := coverageOf(s, in, func(*wire.Failure) bool { return true })
 	return c.subject || c.anySilenced
@@ -12,7 +12,7 @@ func Covers(s wire.Silence, in *wire.Incident) bool {
 // last. Like news.report, it needs to match the subject or all of these failures.
 func Silences(s wire.Silence, in *wire.Incident) (all, some bool) {
 	c := coverageOf(s, in, func(f *wire.Failure) bool { return f.BackAt == 0 })
-	all = c.subject || c.coversAllFailures() && in.Unlisted == 0
+	all = c.subject || c.coversAllFailures() && in.Unlisted+in.UnlistedMailboxes == 0
 	return all, c.anySilenced && !all
 }
 
@@ -26,6 +26,9 @@ func coverageOf(s wire.Silence, in *wire.Incident, counts func(*wire.Failure) bo
 		if counts(&f) {
 			c.addFailure(ss.ofMember(in.NS, (&Failure{Failure: f}).member()) != 0)
 		}
+	}
+	for _, b := range in.Mailboxes {
+		c.addFailure(ss.until(in.NS, wire.MatchID, b.ID) != 0)
 	}
 	return c
 }

@@ -14,7 +14,7 @@
 //
 // policy.go says how services, locks, machines, jobs, devices and nodes differ under these rules. The special cases
 // of the manual are in start.go (failed starts), finish.go (containers), reboot.go, reprieve.go (a run missed during a
-// silence), requests.go (per-request locks), nodes.go and finding.go.
+// silence), requests.go (per-request locks), nodes.go, finding.go and mail.go.
 //
 // # The way of a change
 //

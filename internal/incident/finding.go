@@ -13,6 +13,7 @@ type Finding struct {
 	Warning bool   `json:"warning,omitempty"` // or else it is critical
 	Partial bool   `json:"partial,omitempty"` // the receiver reaches some of its recipients
 	End     string `json:"end,omitempty"`     // how it has ended, if its source knows; see EndFinding
+	Mail    *Mail  `json:"mail,omitempty"`    // only with wire.SourceMail
 }
 
 // Found is a finding with its subject. Member is for silences and filters.
@@ -77,6 +78,10 @@ func (s *subject) showFinding() {
 	if turnsWarning && r.outage.hasPaged() { // those who were paged must hear of the end
 		s.end(wire.OutcomeRecovered)
 		return
+	}
+
+	if f.Mail.hasNewsSince(r.finding.Mail) {
+		r.news.noteRestated()
 	}
 
 	r.cause = wire.IncidentCritical

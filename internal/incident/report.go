@@ -16,6 +16,7 @@ type news struct {
 	unheard            bool // the count has fallen since the latest bad news
 	unlistedUnsilenced bool // an unlisted failure has matched no silence
 	unlistedNews       bool // such a failure has yet to be stamped
+	restated           bool // so has a finding that has become worse
 }
 
 // settlement is the end of a warning that its outage has outlasted; see Incident.FailureView.
@@ -66,11 +67,17 @@ func (n *news) noteUnlisted(isNews bool) {
 	n.unlistedNews = n.unlistedNews || isNews
 }
 
+// noteRestated notes that a finding has become worse, although its severity is the same.
+func (n *news) noteRestated() { n.restated = true }
+
 // report stamps the bad news of an incident, unless it is silenced. What is still wrong when a silence ends is
 // news then.
 func (n *news) report(s *subject, found onset) {
 	r := s.record
 	silence := coverage{subject: s.isSilent(s.engine.silences.ofSubject(&r.identity)), anyUnsilenced: n.unlistedUnsilenced}
+	if s.reportMailboxes(silence.subject) {
+		silence.subject = true
+	}
 	stillWrong := r.warning.isStillWrong(s)
 
 	// The failures come first, because the outage is silenced only if they are.
@@ -87,9 +94,10 @@ func (n *news) report(s *subject, found onset) {
 
 	wasWithheld := n.silenced || !n.wasReported()
 	n.silenced = silence.coversIncident(paged)
-	if stillWrong && wasWithheld && !n.silenced {
+	if stillWrong && (wasWithheld || n.restated) && !n.silenced {
 		isNews = true
 	}
+	n.restated = false
 
 	if isNews {
 		n.stamp(s.step())

@@ -55,6 +55,8 @@ func (in *Incident) Thing() wire.ThingRef {
 		ref.Kind, ref.Name = thing.Client, host
 	case in.Device:
 		ref.Kind = thing.Device
+	case in.Finding.Mail != nil:
+		ref.Name = in.Finding.Mail.Name
 	}
 
 	if in.IsOpen() {
@@ -75,6 +77,8 @@ func (in *Incident) condition() (state, detail string) {
 		return thing.Full, ""
 	case in.IsAboutRequests():
 		return thing.Failing, ""
+	case in.Finding.Mail != nil && in.Healthy == 0:
+		return in.Finding.Mail.state(), ""
 	case in.Finding.Source != "" && in.Healthy == 0:
 		return cmp.Or(findingStates[in.Finding.Source], thing.Failing), ""
 	case in.IsLooping() && kind == wire.SubjectService:
@@ -138,6 +142,9 @@ func (f *Failure) JobState() string {
 
 // Reason says why the subject of an open incident is in its state.
 func (in *Incident) Reason() string {
+	if in.hasOwnWords() && in.Finding.Mail != nil {
+		return in.describeMail()
+	}
 	if in.hasOwnWords() {
 		return strings.TrimPrefix(in.describeTrouble(), isUnreachable)
 	}

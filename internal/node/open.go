@@ -305,6 +305,7 @@ func (n *Node) openIncidents() error {
 	n.evaluator = evaluator.NewLeader(evaluator.Config{
 		Source: n.incidents, Term: n.terms.Serving, Commit: n.commit, Nodes: n.watchedNodes, Failing: &n.failing, MaxPingTTL: n.cfg.MaxPingTTL,
 		Receivers: func() map[string]incident.Finding { return n.receivers.Troubles() },
+		Record:    n.Record,
 	})
 	return nil
 }

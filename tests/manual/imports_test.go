@@ -58,7 +58,8 @@ internal/incident/ledger: api/wire registry internal/incident internal/tableid
 internal/incident/receivers: api/wire registry internal/catalog internal/incident internal/incident/* internal/webhook
 internal/job: api/wire registry internal/incident internal/incident/ledger
 internal/incident/calendar: internal/job api/wire internal/incident
-internal/incident/evaluator: internal/incident/calendar internal/job api/wire registry internal/catalog internal/incident internal/incident/ledger
+internal/incident/mailwatch: api/wire registry internal/incident internal/incident/ledger
+internal/incident/evaluator: internal/incident/mailwatch internal/incident/calendar internal/job api/wire registry internal/catalog internal/incident internal/incident/ledger
 internal/telemetry: internal/job api/wire registry internal/catalog internal/incident internal/incident/*
 internal/tools/incidenttest: api/wire registry internal/catalog internal/incident internal/incident/* internal/telemetry internal/tools/replicatest internal/webhook
 api/internal/backend api/internal/pagecache: api/wire registry registry/watch

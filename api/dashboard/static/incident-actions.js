@@ -28,6 +28,7 @@ const DURATIONS_MS = [0.5, 2, 8, 24, 72, 168].map((hours) => hours * HOUR_MS);
 const DEFAULT_DURATION_MS = 2 * HOUR_MS;
 const MAX_AUTHOR = 64;
 const MAX_REASON = 256;
+const MAX_OFFERED_MAILBOXES = 10;
 
 /** @type {Record<Silence['match'], string>} */
 const MATCH_NAMES = { any: 'anything called', id: 'the id', service: 'the service', machine: 'the machine', tag: 'the tag' };
@@ -153,8 +154,10 @@ export const removePlanButton = ({ match, name, from, schedule }) => formButton(
  * @param {Incident} incident
  * @returns {Offer[]}
  */
-function scopesOf({ subject, thing, service, machines = [], tags = [], failures = [], unlisted, healthy, wanted }) {
+function scopesOf(incident) {
+  const { subject, thing, service, machines = [], tags = [], failures = [], unlisted, healthy, wanted } = incident;
   const { kind, name } = subject;
+  if (thing.kind === 'mail') return scopesOfMail(incident);
   if (kind === 'namespace') return [];
   if (thing.kind === 'client') return failures.flatMap(({ host }) => (host ? { match: 'machine', name: host, partial: host !== thing.name } : []));
 
@@ -174,6 +177,19 @@ function scopesOf({ subject, thing, service, machines = [], tags = [], failures 
     ...offers('id', [], (failure) => [failure.id]),
     ...offers('tag', tags, (failure) => failure.tags ?? []),
   ];
+}
+
+/**
+ * Is scopesOf for mail: the only mailbox or else the fleet first.
+ * @param {Incident} incident
+ * @returns {Offer[]}
+ */
+function scopesOfMail({ subject: { name }, service, mailboxes = [] }) {
+  /** @type {Offer} */
+  const fleet = service ? { match: 'service', name: service } : { match: 'any', name, label: `the mail for ${name}` };
+  /** @type {Offer[]} */
+  const ids = mailboxes.slice(0, MAX_OFFERED_MAILBOXES).map(({ id }) => ({ match: 'id', name: id, partial: mailboxes.length > 1 }));
+  return ids.length === 1 ? [...ids, fleet] : [fleet, ...ids];
 }
 
 /**

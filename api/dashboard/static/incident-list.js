@@ -11,7 +11,7 @@ import { thingHref, thingLink } from './things.js';
 import { html, isPhone, nothing, repeat, svg } from './ui.js';
 import { capitalize, formatCount, formatDuration, formatMoment, formatNumber, formatRoughly, joinWords, quote } from './words.js';
 
-/** @import { Failure, Incident } from './incident.js' */
+/** @import { Failure, Incident, IncidentMailbox } from './incident.js' */
 /** @import { ThingRef } from './thing.js' */
 /** @import { Group } from './incident-words.js' */
 
@@ -111,6 +111,21 @@ export function failureList({ id, thing, failures = [], unlisted = 0 }, limit = 
   return html`<ul class="failures">${repeat(shown, (failure) => failure.id, item)}${rest ? html`<li>${others}</li>` : nothing}</ul>`;
 }
 
+/**
+ * Lists the mailboxes of an incident about mail, each with a link to its messages.
+ * @param {Incident} incident
+ */
+export function mailboxList({ mailboxes = [], unlisted_mailboxes: unlisted = 0 }) {
+  /** @param {IncidentMailbox} mailbox */
+  const item = ({ id, failing, held, dead, expired }) => {
+    const counts = Object.entries({ failing, 'held back': held, dead, 'expired unread': expired });
+    const words = counts.flatMap(([state, count]) => (count ? `${formatNumber(count)} ${state}` : []));
+    return html`<li><a href=${href('lease', id)}>${id}</a>: ${words.join(', ')}</li>`;
+  };
+  const rest = unlisted ? html`<li>${formatCount(unlisted, 'more mailbox is', 'more mailboxes are')} not listed.</li>` : nothing;
+  return html`<ul class="failures" aria-label="Mailboxes">${repeat(mailboxes, ({ id }) => id, item)}${rest}</ul>`;
+}
+
 /** @param {Incident[]} folded */
 function foldedList(folded) {
   const names = folded.slice(0, MAX_FOLDED_NAMES).map(({ thing }) => shortName(thing.name));
@@ -125,5 +140,7 @@ function foldedList(folded) {
 const PAGELESS = ['receiver', 'client', 'namespace'];
 
 /** @param {ThingRef} thing */
-export const kindAndLink = (thing) =>
-  html`${capitalize(thing.kind)} ${PAGELESS.includes(thing.kind) ? thing.name : thingLink(thing)}`;
+export function kindAndLink(thing) {
+  if (thing.kind === 'mail') return `Mail for ${thing.name}`;
+  return html`${capitalize(thing.kind)} ${PAGELESS.includes(thing.kind) ? thing.name : thingLink(thing)}`;
+}

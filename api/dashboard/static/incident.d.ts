@@ -24,6 +24,14 @@ export interface Failure {
   output?: string;
 }
 
+export interface IncidentMailbox {
+  id: string;
+  failing?: number;
+  held?: number;
+  dead?: number;
+  expired?: number;
+}
+
 export interface Incident {
   id: number;
   subject: Subject;
@@ -42,6 +50,8 @@ export interface Incident {
   wanted: number;
   failures?: Failure[];
   unlisted?: number;
+  mailboxes?: IncidentMailbox[];
+  unlisted_mailboxes?: number;
   flapping?: boolean;
   silenced?: boolean;
   dismissal?: { author?: string; reason?: string; at: string };

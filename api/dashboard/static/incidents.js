@@ -3,7 +3,7 @@
 import { now, poll, request } from './api.js';
 import { drainRow, namedDrainReader } from './drains.js';
 import { endSilenceButton, incidentActions, mayAct, newSilenceButton, removePlanButton, scopeWords } from './incident-actions.js';
-import { dismissalReason, failureList, incidentList, incidentMarks, periodWords, shapeOf, kindAndLink } from './incident-list.js';
+import { dismissalReason, failureList, incidentList, incidentMarks, mailboxList, periodWords, shapeOf, kindAndLink } from './incident-list.js';
 import { receiverNote } from './incident-receivers.js';
 import { shortSentence, statement } from './incident-words.js';
 import { limitSentences, scheduleWords } from './job-words.js';
@@ -206,6 +206,7 @@ function incidentPage(incident) {
     <p class="note crumbs"><a href=${href('incidents')}>Incidents</a> / ${id}</p>
     ${viewHead(title, html`${kindAndLink(thing)}: ${details ? `${details}, ` : ''}${periodWords(incident)}. ${incidentMarks(incident)}`)}
     ${incidentActions(incident)}${dismissalReason(incident)}
+    ${incident.mailboxes ? html`<h2>Mailboxes</h2>${mailboxList(incident)}` : nothing}
     ${source ? nothing : html`<h2>Failures</h2>
       ${failures?.length ? failureList(incident) : html`<p class="soft">Nothing has died. The incident opened because an expected ${thing.kind} was missing.</p>`}`}
   </div>`;

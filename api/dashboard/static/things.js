@@ -27,7 +27,7 @@ const VIEWS = {
 /** @type {[states: string[], shape: string, colour: string][]} */
 const LOOKS = [
   [['down', 'dead', 'unreachable', 'missing', 'late', 'vacant'], 'expired', 'end'],
-  [['failed', 'failing', 'restarting', 'stuck', 'full'], 'failed', 'end'],
+  [['failed', 'failing', 'restarting', 'stuck', 'full', 'expired'], 'failed', 'end'],
   [['hung', 'unhealthy'], 'critical', 'end'],
   [['degraded', 'expiring', 'flapping', 'recovering'], 'critical', 'held'],
   [['blocked', 'held'], 'held', 'held'],
@@ -38,17 +38,17 @@ const LOOKS = [
 ];
 
 /** @type {Record<string, string>} */
-const VERBS = { failed: 'has', failing: 'keeps', restarting: 'keeps' };
+const VERBS = { failed: 'has', expired: 'has', failing: 'keeps', restarting: 'keeps' };
 
 /** @param {string} kind */
-export const pluralOf = (kind) => (kind === 'person' ? 'people' : `${kind}s`);
+export const pluralOf = (kind) => ({ person: 'people', mail: 'mail' })[kind] ?? `${kind}s`;
 
 /**
  * Returns "1 machine" or "2 people".
  * @param {number} count
  * @param {string} kind
  */
-export const countKind = (count, kind) => formatCount(count, kind, pluralOf(kind));
+export const countKind = (count, kind) => (kind === 'mail' ? `mail for ${formatCount(count, 'recipient')}` : formatCount(count, kind, pluralOf(kind)));
 
 /**
  * Returns the address of a thing's page, or of its incident if its kind has no pages.

@@ -88,6 +88,10 @@ func (n *namespace) isRelated(in *incident.Incident, k key) bool {
 		return slices.ContainsFunc(in.Failures, func(f incident.Failure) bool { return f.BackAt == 0 && is(&f) })
 	}
 
+	if in.Finding.Mail != nil && (k.kind == thing.Instance || k.kind == thing.Device) {
+		return in.HasMailbox(k.name)
+	}
+
 	switch kind := in.Thing().Kind; k.kind {
 	case thing.Service:
 		service := n.byKey[k]

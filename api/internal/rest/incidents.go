@@ -63,12 +63,12 @@ func (s *Incidents) GetIncidents(_ context.Context, r *exchange.Request) (exchan
 	return exchange.OK(body), nil
 }
 
-// isAbout reports whether name is that of an incident's subject, or the id of its lease.
+// isAbout reports whether name is that of an incident's subject, the id of its lease, or one of its mailboxes.
 func isAbout(in *incident.Incident, name string) bool {
 	if in.Subject.Kind == wire.SubjectMachine {
 		return strings.EqualFold(in.Subject.Name, name) || incident.LeaseID(in.Subject) == name
 	}
-	return in.Subject.Name == name
+	return in.Subject.Name == name || in.HasMailbox(name)
 }
 
 // GetIncident returns one incident, open or ended.
@@ -77,7 +77,7 @@ func (s *Incidents) GetIncident(_ context.Context, r *exchange.Request) (exchang
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	return exchange.OK(inventory.Visible(in, r.Caller).Wire()), nil
+	return exchange.OK(inventory.Visible(in, r.Caller).WireWithMailboxes()), nil
 }
 
 // PostDismiss ends an incident. One that has ended already is returned as it is.

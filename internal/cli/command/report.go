@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
 // ReportError prints err, unless it is only an exit code, and returns the exit
@@ -67,14 +68,5 @@ func EndedText(id, cause string) string {
 	return fmt.Sprintf("%s is not alive (%s); rollcall why %s says more", id, cause, ShellWord(id))
 }
 
-// ShellWord returns an id or a name as one word of a suggested command. It prefers double quotes, which
-// sh, fish, PowerShell and cmd.exe all know, and in which no character of an id is special.
-func ShellWord(name string) string {
-	switch {
-	case strings.ContainsAny(name, "\"$`\\!"):
-		return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
-	case strings.ContainsAny(name, "|'# &;<>()[]{}*?,") || strings.IndexAny(name, "~=") == 0:
-		return `"` + name + `"`
-	}
-	return name
-}
+// ShellWord returns an id or a name as one word of a suggested command.
+func ShellWord(name string) string { return words.ShellWord(name) }

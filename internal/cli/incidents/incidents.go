@@ -212,7 +212,29 @@ func describeIncident(in *wire.Incident) string {
 	if in.Unlisted > 0 {
 		line("  - and %s", render.Count(uint64(in.Unlisted), "more failure"))
 	}
+	for _, box := range in.Mailboxes {
+		line("  - mailbox %s: %s", box.ID, describeMailbox(box))
+	}
+	if in.UnlistedMailboxes > 0 {
+		line("  - and %d more", in.UnlistedMailboxes)
+	}
 	return b.String()
+}
+
+// describeMailbox returns words such as "1 failing, 9 held back".
+func describeMailbox(box wire.IncidentMailbox) string {
+	var parts []string
+	add := func(count int, state string) {
+		if count > 0 {
+			parts = append(parts, strconv.Itoa(count)+" "+state)
+		}
+	}
+
+	add(box.Failing, "failing")
+	add(box.Held, "held back")
+	add(box.Dead, "dead")
+	add(box.Expired, "expired unread")
+	return strings.Join(parts, ", ")
 }
 
 func checkIDs(ids ...string) error {

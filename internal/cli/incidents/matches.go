@@ -146,7 +146,7 @@ func standsFor(subject wire.Subject, t *wire.Thing) bool {
 		return subject == wire.Subject{Kind: wire.SubjectService, Name: t.Name}
 	case thing.Lock:
 		return subject == wire.Subject{Kind: wire.SubjectLock, Name: t.ID}
-	case thing.Job, thing.Device, thing.Release:
+	case thing.Job, thing.Device, thing.Release, thing.Mail:
 		return subject == wire.Subject{Kind: wire.SubjectInstance, Name: t.Name}
 	case thing.Person: // also found by the id of a tab
 		return subject.Kind == wire.SubjectInstance

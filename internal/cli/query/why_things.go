@@ -51,6 +51,24 @@ func explainAsThing(ctx context.Context, r *command.Client, l *wire.Lease, revis
 	return nil
 }
 
+// explainMail returns the open incidents about the mail of an id. It returns none if they cannot be read.
+func explainMail(ctx context.Context, r *command.Client, id string) (lines []string) {
+	ctx, cancel := context.WithTimeout(ctx, thingTimeout)
+	defer cancel()
+
+	list, _, err := command.RequestJSON[wire.Incidents](ctx, r, command.Request{Path: wire.PathIncidents, Query: url.Values{"subject": {id}}})
+	if err != nil {
+		return nil
+	}
+
+	for _, in := range list.Incidents {
+		if in.Source == wire.SourceMail {
+			lines = append(lines, fmt.Sprintf("Incident %d is open: %s.", in.ID, in.Summary))
+		}
+	}
+	return lines
+}
+
 // explainThings explains the things with a name that the cluster has refused as an id. It still ends with the exit
 // code of an unknown id: a script that asks for the id web must not take the service web for it.
 func (c *whyCommand) explainThings(cmd *cobra.Command, r *command.Client, name string, refusal error) error {
@@ -62,8 +80,14 @@ func (c *whyCommand) explainThings(cmd *cobra.Command, r *command.Client, name s
 		return hintAtID(ctx, r, name, refusal)
 	case len(list.Things) == 0 && clientsdk.IsInvalid(refusal):
 		return exit.NotAlivef("namespace %s has nothing named %q: a lock of that name is free, and a room is empty", c.Namespace(), name)
-	case len(list.Things) == 0:
-		return refusal
+	}
+
+	var mail []string
+	if !slices.ContainsFunc(list.Things, func(t wire.Thing) bool { return t.Kind == thing.Mail }) {
+		mail = explainMail(ctx, r, name)
+	}
+	if len(list.Things) == 0 {
+		return withHints(refusal, mail)
 	}
 
 	err = c.Print(cmd.OutOrStdout(), body, func(w io.Writer, _ bool) error {
@@ -71,12 +95,23 @@ func (c *whyCommand) explainThings(cmd *cobra.Command, r *command.Client, name s
 			t := &list.Things[i]
 			printLines(w, slices.Concat(explainThing(t), explainParts(fetchParts(ctx, r, t, query)), []string{"For more, see " + command.StatusCommand(t) + "."}))
 		}
+		if len(mail) > 0 {
+			printLines(w, mail)
+		}
 		return nil
 	})
 	if err == nil && c.watch {
 		return exit.NotAlivef("--watch follows only the id of a lease, and %s is none", name)
 	}
 	return cmp.Or[error](err, &exit.Error{Code: exit.NotAlive})
+}
+
+// withHints appends sentences to an error.
+func withHints(err error, sentences []string) error {
+	if len(sentences) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w. %s", err, strings.Join(sentences, " "))
 }
 
 // hintAtID adds advice to the refusal of an id that is the name of a lock or a machine.
@@ -137,7 +172,9 @@ func explainParts(parts []wire.Thing) (lines []string) {
 }
 
 // inState returns words such as "service web is down".
-func inState(t wire.ThingRef) string { return t.Kind + " " + t.Name + " " + thing.Predicate(t.State) }
+func inState(t wire.ThingRef) string {
+	return thing.Title(t.Kind, t.Name) + " " + thing.Predicate(t.State)
+}
 
 func stateAndReason(t *wire.Thing) string {
 	return withText(inState(t.ThingRef), strings.TrimSuffix(t.Reason, ".")) + "."

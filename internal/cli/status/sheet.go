@@ -50,7 +50,7 @@ func (s *sheet) lines() []string {
 	s.addChecks()
 	s.addOutages()
 
-	title := fmt.Sprintf("%s %s %s", s.Kind, s.Name, thing.Predicate(s.State))
+	title := thing.Title(s.Kind, s.Name) + " " + thing.Predicate(s.State)
 	if s.Silenced {
 		title += " (silenced)"
 	}
@@ -201,7 +201,7 @@ func (s *sheet) addMail() {
 func describeMailbox(ns string, box wire.ThingMailbox) string {
 	var parts []string
 	if box.Pending > 0 {
-		parts = append(parts, fmt.Sprintf("%s (%s)", words.Count(box.Pending, "waiting message"), suggest("recv", box.ID, ns)))
+		parts = append(parts, fmt.Sprintf("%s (%s)", words.Count(box.Pending, "waiting message"), suggest("mailbox list", box.ID, ns)))
 	}
 	if box.Dead > 0 {
 		parts = append(parts, fmt.Sprintf("%s (%s)", words.Count(box.Dead, "dead letter"), suggest("mailbox dead", box.ID, ns)))

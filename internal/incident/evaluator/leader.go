@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/incident/mailwatch"
 	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
@@ -50,7 +51,9 @@ type Config struct {
 	// Nodes returns the voters and the spares, by node id. It may be nil.
 	Nodes func() map[string]incident.Node
 	// Receivers returns what is wrong with the receivers, by name. It may be nil.
-	Receivers  func() map[string]incident.Finding
+	Receivers func() map[string]incident.Finding
+	// Record returns a durable record, such as the body of a message. Without it, mail has no incidents.
+	Record     func(kind registry.Kind, key []byte) (value []byte, found bool, err error)
 	Failing    *failing.Tasks
 	MaxPingTTL time.Duration // see job.Sweeper
 }
@@ -68,6 +71,7 @@ type Leader struct {
 	troubles  map[string]incident.Finding
 	jobs      job.Sweeper
 	displaced []wire.Job
+	mailDueAt time.Time // of the next scan
 	prunedAt  time.Time
 }
 
@@ -142,6 +146,7 @@ func (l *Leader) evaluate(ctx context.Context) error {
 	l.watchNodes()
 	l.watchReceivers(fresh)
 	l.watchJobs(fresh)
+	l.watchMail()
 	for _, in := range f.applied.Records {
 		if d, ok := f.applied.DismissalOf(in); ok && f.engine.Dismiss(in, d) {
 			if err := f.advance(f.engine.Now(), f.wall); err != nil {
@@ -208,6 +213,17 @@ func (l *Leader) watchJobs(fresh bool) {
 		found = append(found, incident.Found{Finding: finding, NS: j.NS, Subject: about, Member: incident.NewMember(j.ID, j.Service, "", j.Tags)})
 	}
 	l.follower.engine.SetFindings(wire.SourceJob, found)
+}
+
+// watchMail passes on the mail that is in trouble. Until the first scan, the stored findings stand.
+func (l *Leader) watchMail() {
+	if l.cfg.Record == nil || time.Now().Before(l.mailDueAt) {
+		return
+	}
+
+	found, pause := mailwatch.Watcher{View: l.cfg.Source.view, Record: l.cfg.Record}.Findings(l.stored)
+	l.follower.engine.SetFindings(wire.SourceMail, found)
+	l.mailDueAt = time.Now().Add(pause)
 }
 
 // commitStep commits a step. It repeats a command whose fate is unknown, since the engine

@@ -37,6 +37,8 @@ func (f *Filter) apply(in *incident.Incident) *incident.Incident {
 		return in
 	case !allows(f.Services, in.Service) || !allows(f.Kinds, in.Subject.Kind):
 		return nil
+	case in.Finding.Mail != nil:
+		return f.applyToMail(in)
 	case f.matches(in, &wire.Failure{ID: incident.LeaseID(in.Subject), Cause: in.Cause}) && f.allowsWhole(in):
 		return in
 	}
@@ -66,6 +68,18 @@ func (f *Filter) apply(in *incident.Incident) *incident.Incident {
 		return nil
 	}
 	return &narrow
+}
+
+// applyToMail is apply for an incident about mail, whose ids are those of its mailboxes.
+func (f *Filter) applyToMail(in *incident.Incident) *incident.Incident {
+	names := &in.Lacks.Names
+	switch {
+	case !f.allowsWhole(in) || !allowsOne(f.Tags, names.Tags) || !f.allowsMachine(in, names.Machines...):
+		return nil
+	case len(f.IDs) > 0:
+		return in.MailboxView(f.IDs)
+	}
+	return in
 }
 
 // allowsWhole reports whether Causes admits the subject as a whole, and not only single failures.

@@ -200,7 +200,15 @@ func (c *clause) phrase() (text string, whole bool) {
 	}
 
 	last := len(names) - 1
-	return label(c.about.Kind, len(c.names)) + strings.Join(names[:last], ", ") + " and " + names[last] + pluralVerbs.Replace(" "+c.says), rest == 0
+	return label(c.about.Kind, len(c.names)) + strings.Join(names[:last], ", ") + " and " + names[last] + c.saysOfSeveral(), rest == 0
+}
+
+// saysOfSeveral returns what the clause says of several things, after a space. "Mail for a and b" is a singular.
+func (c *clause) saysOfSeveral() string {
+	if c.about.Kind == thing.Mail {
+		return " " + c.says
+	}
+	return pluralVerbs.Replace(" " + c.says)
 }
 
 // list returns the clause with all its names, as in "5 jobs are late: a, b, c, d, e".
@@ -209,7 +217,7 @@ func (c *clause) list() nameList {
 		text, _ := c.phrase()
 		return nameList{heading: text}
 	}
-	return nameList{heading: thing.Count(len(c.names), c.about.Kind) + pluralVerbs.Replace(" "+c.says), names: c.names}
+	return nameList{heading: thing.Count(len(c.names), c.about.Kind) + c.saysOfSeveral(), names: c.names}
 }
 
 // label returns what precedes the names of n things. Services, which most news is about, go without.
@@ -224,6 +232,8 @@ func label(kind string, n int) string {
 		return ""
 	case thing.Certificate:
 		return noun + " of "
+	case thing.Mail:
+		return noun + " for "
 	case thing.Client:
 		return "lock " + noun + " on "
 	}

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -51,6 +52,8 @@ func pageOf(in *incident.Incident) string {
 	switch prefix := pagePrefixes[in.Subject.Kind]; {
 	case in.Device:
 		return page("devices/", in.Subject.Name)
+	case in.Finding.Mail != nil:
+		return page("incidents/", strconv.FormatUint(in.ID, 10))
 	case prefix == "" || in.IsAboutRequests():
 		return ""
 	case in.Subject.Kind == wire.SubjectService:

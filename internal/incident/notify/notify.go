@@ -138,6 +138,7 @@ const (
 	kindReceiver    Kind = wire.SourceReceiver
 	kindCertificate Kind = wire.SourceCertificate
 	kindRelease     Kind = wire.SourceRelease
+	kindMail        Kind = wire.SourceMail
 	kindMissing     Kind = "missing" // an expected machine, instance or lock
 	kindBelow       Kind = "below"   // a service has fewer instances than its minimum
 	kindEmpty       Kind = "empty"   // it has none, and its minimum is above 1

@@ -25,6 +25,8 @@ func describeTrouble(in *incident.Incident) string {
 	switch state := in.Thing().State; {
 	case in.IsAboutRequests():
 		return "abandoned requests"
+	case in.Finding.Mail != nil:
+		return in.Finding.Mail.Predicate()
 	case !in.IsOpen():
 		return describePast(in)
 	case state == thing.Full:
@@ -148,7 +150,7 @@ func describeSubject(in *incident.Incident) string {
 	case in.IsAboutRequests():
 		return in.RequestsText()
 	case !in.IsOpen() && in.Finding.Source != "":
-		return in.Title() + " " + in.Finding.Text
+		return in.Title() + " " + in.Statement()
 	case !in.IsOpen():
 		return in.Title() + " " + describePast(in)
 	case in.IsOverflow() && len(in.Failures) > 0:

@@ -25,10 +25,11 @@ const (
 	Certificate = "certificate"
 	Release     = "release" // a program that has never passed its check
 	Client      = "client"  // a host that abandons per-request locks
+	Mail        = "mail"    // the messages for one mailbox, or for a fleet of them
 )
 
 // Kinds has all kinds, in the order of a list.
-var Kinds = []string{Namespace, Node, Receiver, Machine, Service, Instance, Release, Certificate, Job, Lock, Client, Device, Room, Person}
+var Kinds = []string{Namespace, Node, Receiver, Machine, Service, Instance, Release, Certificate, Mail, Job, Lock, Client, Device, Room, Person}
 
 // The states. Jobs also have those of wire.Job.
 const (
@@ -46,6 +47,7 @@ const (
 	Degraded    = "degraded"
 	Stuck       = "stuck"
 	Full        = "full"
+	Expired     = "expired"
 	Expiring    = "expiring"
 	Flapping    = "flapping"
 	Recovering  = "recovering"
@@ -68,7 +70,7 @@ const (
 
 // States has all states, roughly the worst first.
 var States = []string{
-	Down, Dead, Unreachable, Missing, Failed, Hung, Late, Vacant, Failing, Restarting, Unhealthy, Degraded, Stuck, Full, Expiring, Flapping, Recovering,
+	Down, Dead, Unreachable, Missing, Failed, Hung, Late, Vacant, Failing, Restarting, Unhealthy, Degraded, Stuck, Full, Expired, Expiring, Flapping, Recovering,
 	Blocked, Starting, Draining, Stopped, Paused, Waiting, Running, OK, Up, Held, Free, Occupied, Empty, Online, Offline,
 }
 
@@ -80,18 +82,32 @@ func IsUrgent(severity, state string) bool { return severity == "critical" && !I
 
 // Plural returns the plural of a kind.
 func Plural(kind string) string {
-	if kind == Person {
+	switch kind {
+	case Person:
 		return "people"
+	case Mail:
+		return kind
 	}
 	return kind + "s"
 }
 
 // Count returns words such as "1 service" or "2 people".
 func Count(n int, kind string) string {
+	if kind == Mail {
+		return "mail for " + Count(n, "recipient")
+	}
 	if n == 1 {
 		return "1 " + kind
 	}
 	return strconv.Itoa(n) + " " + Plural(kind)
+}
+
+// Title returns words such as "service web" or "mail for web-1".
+func Title(kind, name string) string {
+	if kind == Mail {
+		return "mail for " + name
+	}
+	return kind + " " + name
 }
 
 // ParseKind returns the kind that a word names in the singular or the plural, or "".
@@ -105,7 +121,7 @@ func ParseKind(word string) string {
 // Predicate returns what follows the name of one thing in a state, such as "is down" or "has failed".
 func Predicate(state string) string {
 	switch state {
-	case Failed:
+	case Failed, Expired:
 		return "has " + state
 	case Failing, Restarting:
 		return "keeps " + state
@@ -116,7 +132,7 @@ func Predicate(state string) string {
 // PluralPredicate is Predicate for several things.
 func PluralPredicate(state string) string {
 	switch state {
-	case Failed:
+	case Failed, Expired:
 		return "have " + state
 	case Failing, Restarting:
 		return "keep " + state
