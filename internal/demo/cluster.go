@@ -17,9 +17,8 @@ import (
 )
 
 const (
-	nodeCount   = 3
-	maxAttempts = 5 // nacks that make a dead letter
-	anyPort     = "127.0.0.1:0"
+	nodeCount = 3
+	anyPort   = "127.0.0.1:0"
 )
 
 var errEnded = errors.New("the demo has ended")
@@ -150,7 +149,6 @@ func (c *cluster) openNode(m *member, at addresses) (*node.Node, error) {
 		NodeID: m.id, DataDir: filepath.Join(c.cfg.DataDir, m.id),
 		HTTPAddr: at.http, RaftAddr: at.raft, GossipAddr: at.gossip, Join: join, Network: network,
 		DeadNodeAfter: 365 * 24 * time.Hour, // a killed node stays a member
-		Mail:          config.Mail{MaxAttempts: maxAttempts},
 		// The third of the eight sensors that falls silent within a minute is held.
 		Protection:   []config.Protection{{Service: "sensor", Threshold: 0.3, MinPopulation: 4}},
 		Notify:       []receivers.Spec{alertReceiver(frontURL)},

@@ -154,8 +154,8 @@ func checkVoters(ctx context.Context, sdk *clientsdk.Client) error {
 // sampleID returns the fixed id of a sample message.
 func sampleID(n int) string { return fmt.Sprintf("6f1c2a9e-52b7-4d03-9a41-%012d", n) }
 
-// sendSampleMail leaves messages for sensors, which read none, and one dead letter. The
-// ids of the messages are fixed, so a second call adds nothing.
+// sendSampleMail leaves messages for sensors, which read none, and one dead letter, whose
+// warning is the first alert of the demo. The ids of the messages are fixed, so a second call adds nothing.
 func sendSampleMail(ctx context.Context, sdk *clientsdk.Client) error {
 	for i, m := range []struct {
 		to, from string
@@ -172,13 +172,10 @@ func sendSampleMail(ctx context.Context, sdk *clientsdk.Client) error {
 			return err
 		}
 	}
-	for attempt := range uint32(maxAttempts) {
-		nack := wire.Nack{IDs: []string{sampleID(0)}, Attempt: attempt + 1, Reason: "the mail server did not respond"}
-		if _, err := sdk.Nack(ctx, "worker-3", nack); err != nil {
-			return err
-		}
-	}
-	return nil
+
+	nack := wire.Nack{IDs: []string{sampleID(0)}, Reason: "the customer had no address", GiveUp: true}
+	_, err := sdk.Nack(ctx, "worker-3", nack)
+	return err
 }
 
 // sendJobs sends jobs to the workers in turn, so that mail piles up for one that is away.

@@ -37,7 +37,7 @@ func TestDemo(t *testing.T) {
 		name string
 		run  func(visitor)
 	}{
-		{"it begins with clients and mail", checkBeginning},
+		{"it begins with clients, mail and a warning that a requeue ends", checkBeginning},
 		{"it has things of every kind, and none is in trouble", checkThings},
 		{"wrong and foreign requests are refused", checkRefusals},
 		{"a frozen client keeps its lease and a killed one does not", checkFreezeAndKill},
@@ -60,6 +60,7 @@ func checkBeginning(v visitor) {
 	v.await("/v1/node", `"demo":true`)
 	v.await("/v1/mailboxes/sensor-2", `"pending":3`)
 	v.await("/v1/mailboxes/worker-3", `"dead":1`)
+	v.alerts.await(v, "rollcall mailbox requeue worker-3 --all")
 	var dead wire.DeadPage
 	v.decode("/v1/mailboxes/worker-3/dead", &dead)
 	sdk, err := clientsdk.New(clientsdk.Config{Endpoints: []string{v.addr}})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // mailNews is long enough for a scan of the mail, and for the message that follows.
@@ -147,6 +148,10 @@ func TestFailingFleetIsOneMessage(t *testing.T) {
 }
 
 func TestExpiredCommandsOfAFleetAreOneMessage(t *testing.T) {
+	if !testenv.Full() {
+		t.Skip("a virtual day of a node takes half a minute; set FULL=1")
+	}
+
 	runMailScene(t, func(s *mailScene) {
 		command := wire.NewMessage{From: "control", Body: json.RawMessage("1")}
 		leave := func(id string, g wire.Grant) {

@@ -93,7 +93,8 @@ func TestWhyRequestsTheHistory(t *testing.T) {
 		t.Errorf("stdout %q", out)
 	}
 	clitest.CheckLines(t, f.RequestLines(), "GET /v1/leases/web-1",
-		"GET /v1/things kind=instance%2Cjob%2Cdevice&limit=1000&min_revision=0&name=web-1", "GET /v1/leases/web-1/history limit=100")
+		"GET /v1/things kind=instance%2Cjob%2Cdevice&limit=1000&min_revision=0&name=web-1",
+		"GET /v1/incidents subject=web-1", "GET /v1/leases/web-1/history limit=100")
 }
 
 func TestHistorySaysThatOlderEventsAreNotKept(t *testing.T) {
