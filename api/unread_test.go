@@ -129,9 +129,7 @@ func newHeavyServer(g *guardedServer, n int) *heavyServer {
 			g.node.do(&registry.Send{NS: "default", ID: box, Message: id, TTL: 3_600_000, Body: registry.Body{Binary: true, Data: make([]byte, wire.MaxMessage)}})
 		}
 		g.node.do(&registry.Deliver{NS: "default", Owner: "gone", Message: id, TTL: 3_600_000, Body: registry.Body{Binary: true, Data: make([]byte, wire.MaxMessage)}})
-		for range 5 {
-			g.node.do(&registry.Nack{NS: "default", ID: "gone", Messages: []registry.MessageID{id}})
-		}
+		g.node.do(&registry.Nack{NS: "default", ID: "gone", Messages: []registry.MessageID{id}, GiveUp: true})
 	}
 	g.node.do(&registry.Leave{NS: "default", ID: "gone", Epoch: gone})
 	s.values["empty"], spec.Service, spec.Owner = g.node.Revision(), "eve", "eve"
