@@ -19,7 +19,7 @@ var deviceRequests = []string{
 	"POST /v1/mailboxes/{id}/ack", "POST /v1/mailboxes/{id}/nack",
 	"GET /v1/mailboxes/{id}/waiting", "GET /v1/mailboxes/{id}/dead", "POST /v1/mailboxes/{id}/dead/{msg}/requeue", "POST /v1/mailboxes/{id}/discard",
 	"GET /v1/owners/{id}/messages", "GET /v1/owners/{id}/messages/{msg}",
-	"register", "registrations", "join", "heartbeat", "update", "leave", "ack", "nack",
+	"register", "registrations", "join", "heartbeat", "update", "leave", "ack", "nack", "rewind",
 }
 
 // openToDevices are the routes and operations that tell a device nothing about others.

@@ -136,7 +136,7 @@ func (p *mailClient) ackMessages(ctx context.Context) {
 	}
 }
 
-// giveBack nacks a message, but not so often that it becomes a dead letter.
+// giveBack nacks a message, at most three times. The later messages stay readable.
 func (p *mailClient) giveBack(ctx context.Context) {
 	for _, id := range p.randomPending() {
 		m := p.pending[id]
@@ -144,7 +144,7 @@ func (p *mailClient) giveBack(ctx context.Context) {
 			continue
 		}
 		p.undecided[id] = true
-		if !p.sendUntilDecided(ctx, "/nack", wire.Nack{IDs: []string{id}, Attempt: m.attempts + 1, Reason: "storm"}, &wire.Nacked{}) {
+		if !p.sendUntilDecided(ctx, "/nack", wire.Nack{IDs: []string{id}, Attempt: m.attempts + 1, Reason: "storm", Unordered: true}, &wire.Nacked{}) {
 			return
 		}
 		delete(p.undecided, id)

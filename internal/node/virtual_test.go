@@ -275,7 +275,7 @@ func TestHoursOfTheSameLeaveNothing(t *testing.T) {
 func steadyConfig() config.Config {
 	return config.Config{
 		BootstrapExpect: 3, SnapshotBytes: 16 << 10,
-		CertificateMax: 100, EventMax: 300, Mail: config.Mail{Tombstones: 40, Dead: 3},
+		CertificateMax: 100, EventMax: 300, Mail: config.Mail{Tombstones: 40},
 	}
 }
 
@@ -328,8 +328,8 @@ func (r *steadyWork) renewSteady(at *runningNode, id string) {
 	r.renewLease(at, id, h.epoch, h.seq)
 }
 
-// exchangeMail sends three messages and acknowledges them. Every tenth time it gives one
-// back until it is a dead letter.
+// exchangeMail sends three messages and acknowledges them. Every tenth time it nacks one
+// until it gives up, and discards the dead letter.
 func (r *steadyWork) exchangeMail(at *runningNode, box string) {
 	path := "/v1/mailboxes/" + box
 	var ids []string
@@ -342,8 +342,9 @@ func (r *steadyWork) exchangeMail(at *runningNode, box string) {
 	r.mustRequest(at, "GET", path+"/messages?limit=1000", nil, 200)
 	if r.rounds%10 == 0 {
 		for attempt := uint32(1); attempt <= 5; attempt++ {
-			r.mustRequest(at, "POST", path+"/nack", wire.Nack{IDs: ids[:1], Attempt: attempt}, 200)
+			r.mustRequest(at, "POST", path+"/nack", wire.Nack{IDs: ids[:1], Attempt: attempt, GiveUp: attempt == 5}, 200)
 		}
+		r.mustRequest(at, "POST", path+"/discard", wire.Discard{IDs: ids[:1]}, 200)
 		ids = ids[1:]
 	}
 	r.mustRequest(at, "POST", path+"/ack", wire.Ack{IDs: ids}, 200)

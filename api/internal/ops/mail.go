@@ -135,9 +135,8 @@ func (s *Service) NackMessages(ctx context.Context, ns, id string, fence uint64,
 		return wire.Nacked{}, err
 	}
 
-	// Below that level every nack is unordered, and the fifth gives up. A refusal would make the reader repeat it for ever.
-	if s.rulesLevel() < registry.ReliableMailRules {
-		c.GiveUp, c.Unordered = false, false
+	if err := s.fitNackToRules(ctx, &c); err != nil {
+		return wire.Nacked{}, err
 	}
 
 	c.NS, c.ID, c.Epoch = ns, id, cmp.Or(c.Epoch, fence)
@@ -147,6 +146,21 @@ func (s *Service) NackMessages(ctx context.Context, ns, id string, fence uint64,
 	}
 	m := result.Mail
 	return wire.Nacked{Nacked: m.Nacked, Dead: m.Dead, Pending: m.Pending, Revision: result.Revision}, nil
+}
+
+// fitNackToRules removes the options of a nack below their rules level, where every nack is unordered and
+// the fifth gives up. After a refusal, the reader would get the message again for ever.
+func (s *Service) fitNackToRules(ctx context.Context, c *registry.Nack) error {
+	if !c.GiveUp && !c.Unordered {
+		return nil
+	}
+
+	reached, err := s.hasRules(ctx, registry.ReliableMailRules)
+	if !reached {
+		c.GiveUp = false
+		c.Unordered = false
+	}
+	return err
 }
 
 // ShortestWait is how long a reader sleeps at least until a nacked message is due again,

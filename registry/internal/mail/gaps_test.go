@@ -18,7 +18,7 @@ func (emptyRegistry) OwnerMailLimit() uint64             { return NoOwnerLimit }
 // Two mailboxes whose identities have the same hash share one remembered gap. It is removed
 // completely, and the digest stays right.
 func TestGapsOfMailboxesWithTheSameHash(t *testing.T) {
-	shared := &core.State{Rules: 1, Needs: core.Levels{SpareNacked: 1, MailWeight: 1, MailGaps: 1, Senders: 4}}
+	shared := &core.State{Rules: 1, Needs: core.Levels{SpareNacked: 1, MailWeight: 1, MailGaps: 1, Senders: 4, Reliable: 7}}
 	s := New(shared, emptyRegistry{}, emptyRegistry{})
 	s.SetLimits(Limits{Idle: 1, TombstoneMS: 60_000})
 	send := func(id string) {

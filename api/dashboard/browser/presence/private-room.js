@@ -84,6 +84,7 @@ function bodiesFor({ member, device, ownID, joins, filters, views }, id) {
     ackMessages: [{ epoch, up_to: 1 }],
     nackMessages: [{ epoch, ids: [randomUUID()] }],
     requeueMessage: [{}],
+    discardDeadLetters: [{ ids: [randomUUID()] }],
     keepDrain: [{}],
     dismissIncident: [{}],
     setSilence: [{ name: member.id, for_ms: 1000 }],
