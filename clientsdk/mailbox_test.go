@@ -35,6 +35,22 @@ func TestSendArrivesOnceWhateverAnswerIsLost(t *testing.T) {
 	})
 }
 
+// Only a message with the default TTL raises a warning when it expires unread.
+func TestEveryTryOfASendKeepsTheDefaultTTL(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		b.node("n1", func(n *modelNode) { n.silent = true })
+		b.post(t, 1)
+
+		var got []int64
+		for _, m := range posted[wire.NewMessage](t, b, "/messages") {
+			got = append(got, m.TTLMS)
+		}
+		if want := []int64{0, 0}; !slices.Equal(got, want) {
+			t.Errorf("got tries with the TTLs %v, want %v", got, want)
+		}
+	})
+}
+
 // TestTriesOfASendShareTheTTL: a message has a TTL of 20 s, and one node leaves it
 // unanswered for 6 s. It gets a TTL of 14 s at the next node, and is not sent after its
 // time is over.
