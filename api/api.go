@@ -111,7 +111,7 @@ func New(c Config) (*Server, error) {
 		lists:     rest.NewLists(service),
 		browser:   rest.NewBrowser(service),
 		health:    rest.NewHealth(service, c.Voters),
-		incidents: &rest.Incidents{Service: service},
+		incidents: rest.NewIncidents(service),
 		jobs:      &rest.Jobs{Service: service},
 		pingKeys:  &rest.PingKeys{Service: service},
 		locks:     &rest.Locks{Service: service},

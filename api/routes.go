@@ -262,7 +262,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathIncidents + slashID, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness), id: params.IsIncidentID, response: short, handle: s.incidents.GetIncident,
+			Query: slices.Concat(inNS, freshness, []string{params.Offset}), id: params.IsIncidentID, handle: s.incidents.GetIncident,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathIncidents + slashID + "/dismiss", operation: access.OpManageIncidents, Kind: Write,

@@ -165,31 +165,25 @@ func (in *Incident) WithoutMailDetails() *Incident {
 	return &redacted
 }
 
-// WireWithMailboxes is Wire with all listed mailboxes.
-func (in *Incident) WireWithMailboxes() wire.Incident {
-	w := in.Wire()
-	if m := in.Finding.Mail; m != nil {
-		w.Mailboxes, w.UnlistedMailboxes = m.wire(len(m.Mailboxes))
+// InTrouble returns the listed mailboxes that have not recovered.
+func (m *Mail) InTrouble() (boxes []wire.IncidentMailbox) {
+	for _, b := range m.Mailboxes {
+		if b.InTrouble() {
+			boxes = append(boxes, b.IncidentMailbox)
+		}
 	}
-	return w
+	return boxes
 }
 
-// wire returns up to limit of the mailboxes in trouble, and counts the others. m may be nil.
-func (m *Mail) wire(limit int) (listed []wire.IncidentMailbox, unlisted int) {
+// brief returns the first mailboxes in trouble, and counts the others. m may be nil.
+func (m *Mail) brief() (first []wire.IncidentMailbox, unlisted int) {
 	if m == nil {
 		return nil, 0
 	}
 
-	for _, b := range m.Mailboxes {
-		switch {
-		case !b.InTrouble():
-		case len(listed) < limit:
-			listed = append(listed, b.IncidentMailbox)
-		default:
-			unlisted++
-		}
-	}
-	return listed, unlisted + m.Unlisted
+	boxes := m.InTrouble()
+	first = boxes[:min(len(boxes), briefMailboxes)]
+	return first, len(boxes) - len(first) + m.Unlisted
 }
 
 // DismissedAt returns the cluster time at which the leader carried out the dismissal of the incident, or 0.

@@ -235,6 +235,26 @@ func TestIncidentsAboutMailAreBounded(t *testing.T) {
 	})
 }
 
+func TestIncidentPagesThroughAFleetThatItCannotStore(t *testing.T) {
+	runMailScene(t, func(s *mailScene) {
+		const size = 1100
+		for i := range size {
+			s.giveUp(fmt.Sprintf("valve-%04d", i))
+		}
+		sleep(mailNews)
+
+		first := s.onlyIncident()
+		var second wire.Incident
+		s.call("GET", fmt.Sprint(wire.PathIncidents, "/", first.ID, "?offset=", len(first.Mailboxes)), nil).decodeInto(s.t, &second)
+
+		all := slices.Concat(first.Mailboxes, second.Mailboxes)
+		if len(all) != size || all[size-1].ID != "valve-1099" || first.UnlistedMailboxes != 100 || second.UnlistedMailboxes != 0 {
+			s.t.Errorf("got pages of %d and %d mailboxes, before %d and %d more; want 1000 and 100, before 100 and 0",
+				len(first.Mailboxes), len(second.Mailboxes), first.UnlistedMailboxes, second.UnlistedMailboxes)
+		}
+	})
+}
+
 func TestNewLeaderContinuesIncidentsAboutMail(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		s := &mailScene{postbox: newPostbox(c, "webhook", "alertmanager"), ns: wire.DefaultNS}

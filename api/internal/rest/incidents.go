@@ -18,12 +18,25 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/incident/mailwatch"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/registry"
 )
 
 // Incidents serves the routes of incidents, silences, expectations and kept drains.
-type Incidents struct{ *ops.Service }
+type Incidents struct {
+	*ops.Service
+	fleets sharedScan[map[uint64][]wire.IncidentMailbox] // see mailwatch.Mailboxes
+}
+
+// NewIncidents returns the routes of a service.
+func NewIncidents(service *ops.Service) *Incidents {
+	s := &Incidents{Service: service}
+	s.fleets.scan = func(node backend.Node) (map[uint64][]wire.IncidentMailbox, time.Duration) {
+		return mailwatch.Mailboxes(node.View, service.Incidents.Stored())
+	}
+	return s
+}
 
 // GetIncidents lists the incidents of a namespace.
 func (s *Incidents) GetIncidents(_ context.Context, r *exchange.Request) (exchange.Response, error) {
@@ -71,13 +84,39 @@ func isAbout(in *incident.Incident, name string) bool {
 	return in.Subject.Name == name || in.HasMailbox(name)
 }
 
-// GetIncident returns one incident, open or ended.
+// GetIncident returns one incident, open or ended, with a page of its mailboxes.
 func (s *Incidents) GetIncident(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	offset := r.Query.Offset()
+	if err := r.Query.Err(); err != nil {
+		return exchange.Response{}, err
+	}
+
 	in, err := findIncident(s.snapshotFor(r), r)
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	return exchange.OK(inventory.Visible(in, r.Caller).WireWithMailboxes()), nil
+
+	in = inventory.Visible(in, r.Caller)
+	body := in.Wire()
+	if in.Finding.Mail != nil {
+		boxes, unknown := s.mailboxesOf(in)
+		boxes = boxes[min(offset, len(boxes)):]
+		body.Mailboxes = boxes[:min(len(boxes), wire.MaxLimit)]
+		body.UnlistedMailboxes = len(boxes) - len(body.Mailboxes) + unknown
+	}
+	return exchange.OK(body), nil
+}
+
+// mailboxesOf returns the mailboxes of an incident about mail, and counts those whose ids are not known. While the
+// incident is open, the replica knows the ones that it does not list.
+func (s *Incidents) mailboxesOf(in *incident.Incident) (boxes []wire.IncidentMailbox, unknown int) {
+	mail := in.Finding.Mail
+	if mail.Unlisted > 0 && in.IsOpen() {
+		if all := s.fleets.latest(s.Service).value[in.ID]; all != nil {
+			return all, 0
+		}
+	}
+	return mail.InTrouble(), mail.Unlisted
 }
 
 // PostDismiss ends an incident. One that has ended already is returned as it is.

@@ -40,7 +40,7 @@ func newIncidentsCmd() *cobra.Command {
 		Use:   "incidents [ID|NAME]",
 		Short: "List open and past incidents, or show one",
 		Long: `List the open incidents, the gravest first. With --all or --since, the ended ones follow, the latest first.
-With ID, show that incident and its failures. An incident stays open until its subject has recovered, or until somebody dismisses it.
+With ID, show that incident and its failures or mailboxes. An incident stays open until its subject has recovered, or until somebody dismisses it.
 With NAME, list only the incidents of the service, machine, id, job, lock or device of that name. The exit code is 3 if nothing
 has that name. For a name that is a number, use --subject.`,
 		Example:           "  rollcall incidents\n  rollcall incidents --since 7d --service web\n  rollcall incidents 12\n  rollcall incidents orders/1042 --all\n  rollcall incidents dismiss 12 --reason 'scaled down'",
@@ -184,7 +184,26 @@ func (c *listCommand) show(cmd *cobra.Command, r *command.Client, id string) err
 	if err != nil {
 		return err
 	}
+	if err := c.addMailboxes(cmd.Context(), r, in); err != nil {
+		return err
+	}
 	return c.Printf(cmd.OutOrStdout(), in, "%s", describeIncident(in))
+}
+
+// addMailboxes adds the further pages of an incident's mailboxes.
+func (c *listCommand) addMailboxes(ctx context.Context, r *command.Client, in *wire.Incident) error {
+	for in.UnlistedMailboxes > 0 {
+		query := c.Query()
+		query.Set("offset", strconv.Itoa(len(in.Mailboxes)))
+		page, err := fetch[wire.Incident](ctx, r, fmt.Sprint(wire.PathIncidents, "/", in.ID), query, io.Discard)
+		if err != nil || len(page.Mailboxes) == 0 {
+			return err
+		}
+
+		in.Mailboxes = append(in.Mailboxes, page.Mailboxes...)
+		in.UnlistedMailboxes = page.UnlistedMailboxes
+	}
+	return nil
 }
 
 func describeIncident(in *wire.Incident) string {

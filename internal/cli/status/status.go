@@ -88,6 +88,9 @@ func (c *statusCommand) parse(args []string) (kind, name string, err error) {
 	if len(args) > 0 {
 		kind = thing.ParseKind(args[0])
 	}
+	if kind == thing.Mail && len(args) == 1 { // many a service has that name
+		kind = ""
+	}
 	if kind == "" || len(args) == 2 {
 		name = cmp.Or(args[max(0, len(args)-1):]...)
 	}

@@ -15,7 +15,8 @@ const repeatAfterMS = 4 * 60 * 60_000
 type fleet struct {
 	name
 	service   string
-	previous  incident.Mail // of its open incident; zero without one
+	incident  uint64        // the id of its open incident; 0 without one
+	previous  incident.Mail // of that incident
 	boxes     []*mailbox    // those in trouble, by id
 	beginning []*mailbox    // see mailbox.beginsToFail
 }

@@ -75,6 +75,7 @@ func (g *grouping) readOpen(records []*incident.Incident) {
 		}
 
 		f := g.add(name{in.NS, in.Subject.Name})
+		f.incident = in.ID
 		f.service = in.Service
 		f.previous = *in.Finding.Mail
 
@@ -116,7 +117,7 @@ func (g *grouping) place(b *mailbox) {
 		n = name{b.ns, variousIDs}
 	}
 
-	b.forgetUntil(max(g.dismissedFleets[n], g.dismissedMailboxes[b.name]))
+	b.forgetUntil(max(g.dismissedFleets[own], g.dismissedFleets[n], g.dismissedMailboxes[b.name]))
 	if !b.inTrouble() {
 		return
 	}

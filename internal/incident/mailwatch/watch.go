@@ -7,6 +7,7 @@ package mailwatch
 import (
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
@@ -51,5 +52,23 @@ func (w Watcher) Findings(stored *ledger.Snapshot) (found []incident.Found, paus
 		space -= len(mail.Mailboxes)
 		found = append(found, f.found(mail, w.describe(f)))
 	}
-	return found, max(minPause, time.Duration(len(boxes))*pausePerMailbox)
+	return found, pauseAfter(boxes)
+}
+
+// Mailboxes returns all mailboxes in trouble by the id of their incident, and how long to wait before the next call.
+// It is for the fleets that are too large for their incidents to list.
+func Mailboxes(view ledger.View, stored *ledger.Snapshot) (_ map[uint64][]wire.IncidentMailbox, pause time.Duration) {
+	boxes := scan(view)
+
+	byIncident := map[uint64][]wire.IncidentMailbox{}
+	for _, f := range group(boxes, stored) {
+		for _, b := range f.boxes {
+			byIncident[f.incident] = append(byIncident[f.incident], b.wire())
+		}
+	}
+	return byIncident, pauseAfter(boxes)
+}
+
+func pauseAfter(boxes []*mailbox) time.Duration {
+	return max(minPause, time.Duration(len(boxes))*pausePerMailbox)
 }

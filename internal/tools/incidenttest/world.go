@@ -79,6 +79,7 @@ func (w *World) FailOver() {
 func (w *World) NewLeader(source *evaluator.Source) *evaluator.Leader {
 	return evaluator.NewLeader(evaluator.Config{
 		Source: source, Term: func() uint64 { return 1 }, Nodes: func() map[string]incident.Node { return maps.Clone(w.Nodes) },
+		Record: func(registry.Kind, []byte) ([]byte, bool, error) { return nil, false, nil }, // it keeps no bodies
 		Commit: func(_ context.Context, c registry.Command) (registry.Result, error) {
 			w.committing.Lock()
 			defer w.committing.Unlock()
