@@ -264,3 +264,29 @@ test('a failing receiver and an expiring certificate pass for no voter or dead i
   assert.equal(await page.locator('.incident-page .lead a').count(), 0);
   await page.unrouteAll({ behavior: 'wait' });
 });
+
+test('an incident about mail names its mailboxes, and leaves their service up', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  const { page } = tab;
+  for (const id of numberIds('web', 5)) {
+    await register(node, id);
+    const message = crypto.randomUUID();
+    await node.request('POST', `/v1/mailboxes/${id}/messages`, { id: message, from: 'shop', body: 1 });
+    await node.request('POST', `/v1/mailboxes/${id}/nack`, { ids: [message], reason: '<b>no</b> invoice', give_up: true });
+  }
+
+  await tab.visit('#/', /^Mail for web has dead letters$/);
+  await tab.expectText('.incident[data-shape=degraded]', /5 dead letters in mailboxes web-1, .* from shop, and failed with "<b>no<\/b> invoice"/);
+  await page.getByRole('link', { name: 'Mail for web has dead letters' }).click();
+  await tab.expectText('.incident-page', /Mailboxes web-1: 1 dead .* web-5: 1 dead/);
+  await tab.expectAccessible();
+
+  await page.getByRole('link', { name: 'web-5' }).click();
+  await tab.expectText('.lease-incidents', /Mail for web has dead letters/);
+  await tab.visit('#/service/web', /^web is up/);
+
+  await tab.button('Silence…').click();
+  await tab.button('Silence').click();
+  await tab.visit('#/', /^1 incident is silenced/);
+});

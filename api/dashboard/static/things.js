@@ -48,7 +48,7 @@ export const pluralOf = (kind) => ({ person: 'people', mail: 'mail' })[kind] ?? 
  * @param {number} count
  * @param {string} kind
  */
-export const countKind = (count, kind) => (kind === 'mail' ? `mail for ${formatCount(count, 'recipient')}` : formatCount(count, kind, pluralOf(kind)));
+export const countKind = (count, kind) => (kind === 'mail' ? `mail in ${formatCount(count, 'incident')}` : formatCount(count, kind, pluralOf(kind)));
 
 /**
  * Returns the address of a thing's page, or of its incident if its kind has no pages.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -101,7 +102,7 @@ func nameAll(boxes []*mailbox) string {
 
 // describeMessage returns words such as `is from shop, and failed with "no such invoice"`.
 func (w Watcher) describeMessage(f *fault) string {
-	text := "is from " + cmp.Or(words.Line(w.readFrom(&f.Message), maxSender), w.nameAccount(f.Sender))
+	text := "is from " + cmp.Or(showName(w.readFrom(&f.Message)), w.nameAccount(f.Sender))
 	if f.Message.Attempts == 0 {
 		return text + ", and expired behind a failed message"
 	}
@@ -141,10 +142,19 @@ func (w Watcher) nameAccount(account string) string {
 	id, isToken := strings.CutPrefix(account, registry.SenderToken)
 	if !isToken {
 		_, sender, _ := strings.Cut(account, ":")
-		return cmp.Or(words.Line(sender, maxSender), "an unnamed sender")
+		return cmp.Or(showName(sender), "an unnamed sender")
 	}
 
 	var token registry.Token
 	w.View(func(r *registry.Replica, _ time.Duration) { token, _ = r.Token(id) })
-	return "token " + words.Line(cmp.Or(token.Name, id), maxSender)
+	return "token " + showName(cmp.Or(token.Name, id))
+}
+
+// showName quotes a name of several words, so that it cannot pass for a part of the sentence, or for a command.
+func showName(name string) string {
+	name = words.Line(name, maxSender)
+	if strings.Contains(name, " ") {
+		return strconv.Quote(name)
+	}
+	return name
 }

@@ -94,7 +94,7 @@ func Plural(kind string) string {
 // Count returns words such as "1 service" or "2 people".
 func Count(n int, kind string) string {
 	if kind == Mail {
-		return "mail for " + Count(n, "recipient")
+		return "mail in " + Count(n, "incident") // each is about one mailbox, or about a fleet
 	}
 	if n == 1 {
 		return "1 " + kind
