@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -54,8 +55,8 @@ func (in *Incident) HasMailbox(id string) bool {
 func (in *Incident) MailboxView(ids []string) *Incident {
 	var first Step
 	for _, b := range in.Finding.Mail.Mailboxes {
-		if b.Reported != 0 && (first == 0 || b.Reported < first) && slices.Contains(ids, b.ID) {
-			first = b.Reported
+		if b.Reported != 0 && slices.Contains(ids, b.ID) {
+			first = min(cmp.Or(first, b.Reported), b.Reported)
 		}
 	}
 	if first == 0 {

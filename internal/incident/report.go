@@ -92,9 +92,9 @@ func (n *news) report(s *subject, found onset) {
 		isNews = true
 	}
 
-	wasWithheld := n.silenced || !n.wasReported()
+	isUntold := n.silenced || !n.wasReported() || n.restated
 	n.silenced = silence.coversIncident(paged)
-	if stillWrong && (wasWithheld || n.restated) && !n.silenced {
+	if stillWrong && isUntold && !n.silenced {
 		isNews = true
 	}
 	n.restated = false
