@@ -214,6 +214,18 @@ func TestDeadLettersFillTheirMailbox(t *testing.T) {
 	b.shows("valve", 2, 4)
 }
 
+func TestTroubleNamesTheLetterThatDiedLast(t *testing.T) {
+	b := newReliableMail(t, MailLimits{})
+	b.wantCode(OK, toID("billing", 1), toID("billing", 2), giveUp("billing", 2))
+	b.pass(time.Minute)
+	b.expect(OK, giveUp("billing", 1))
+
+	got := b.troubles()
+	if len(got) != 1 || got[0].Dead.Count != 2 || got[0].Dead.Message.ID != messageID(1) || got[0].Dead.AgeMS != 0 {
+		t.Errorf("got %+v, want two dead letters, of which the first has just died", got)
+	}
+}
+
 func TestVisitorCannotFillAMailboxWithDeadLetters(t *testing.T) {
 	b := newReliableMail(t, MailLimits{Messages: 20})
 	b.expect(OK, deviceGrant("bot", "bot"))

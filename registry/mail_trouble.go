@@ -21,7 +21,7 @@ type MailTrouble struct {
 	Failing MailFault
 	// Held counts the messages that wait behind a failed one.
 	Held int
-	// Dead has the dead letters, by the one with the highest offset. AgeMS counts from its death.
+	// Dead has the dead letters, by the one that died last. AgeMS counts from its death.
 	Dead MailFault
 	// Unread has the messages that expired unread with DefaultMessageTTL, by the latest, for 24 hours
 	// after that one. AgeMS counts from its expiry. It has no Message, because the body is gone.

@@ -94,7 +94,7 @@ func (s *Store) ScanTroubles(from int, now uint64, add func(Trouble)) (next int,
 			continue
 		}
 
-		work += len(b.nacked) / messagesPerStep
+		work += (len(b.nacked) + len(b.dead)) / messagesPerStep
 		if t := s.troubleOf(b, now); t.Failing.Count+t.Dead.Count+t.Unread.Count > 0 {
 			add(t)
 		}
@@ -102,7 +102,7 @@ func (s *Store) ScanTroubles(from int, now uint64, add func(Trouble)) (next int,
 	return next, next < len(s.boxes)
 }
 
-// messagesPerStep is how many nacked messages cost a scan as much as one mailbox.
+// messagesPerStep is how many nacked messages or dead letters cost a scan as much as one mailbox.
 const messagesPerStep = 16
 
 func (r *mailroom) troubleOf(b *mailbox, now uint64) Trouble {
@@ -133,18 +133,21 @@ func (r *mailroom) failingIn(b *mailbox, now uint64) (f Fault) {
 	return f
 }
 
-// deadIn describes the retained dead letters by the last one.
+// deadIn describes the retained dead letters by the one that died last.
 func (r *mailroom) deadIn(b *mailbox, now uint64) Fault {
 	if b.retainedDead == 0 {
 		return Fault{}
 	}
 
-	last := len(b.dead) - 1
-	for r.at(b.dead[last]).marks&retained == 0 {
-		last--
+	var last uint32
+	var until uint64 // rises with the time of death
+	for _, slot := range b.dead {
+		if m := r.at(slot); m.marks&retained != 0 && m.until >= until {
+			last, until = slot, m.until
+		}
 	}
 
-	f := r.faultOf(b.dead[last], now)
+	f := r.faultOf(last, now)
 	f.Count = int(b.retainedDead)
 	return f
 }
