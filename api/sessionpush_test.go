@@ -166,7 +166,9 @@ func TestNackedMailComesAgain(t *testing.T) {
 	for _, m := range c.read(boxOfA + "/messages").Messages {
 		ids = append(ids, m.ID)
 	}
-	nack := func(ids []string) { l.request("nack", object{"id": "a", "epoch": epoch, "ids": ids, "unordered": true}).ok(t) }
+	nack := func(ids []string) {
+		l.request("nack", object{"id": "a", "epoch": epoch, "ids": ids, "unordered": true}).ok(t)
+	}
 	nack(ids)
 	c.mail("a", `{"body":"new"}`)
 	if got := l.pushedOffsets("a", 1); got != "101" {

@@ -162,6 +162,13 @@ func (s *State) Message(ns, id string, message MessageID) (Message, bool) {
 	return newMessage(m), known
 }
 
+// OwnerMessage is Message for a message to an owner, and also returns its mailbox. That is the device's
+// for a dead letter that was requeued.
+func (s *State) OwnerMessage(ns, owner string, message MessageID) (Message, Identity, bool) {
+	m, id, known := s.mail.OwnerMessage(ns, owner, mail.MessageID(message))
+	return newMessage(m), Identity{NS: ns, ID: id}, known
+}
+
 // DeadLetters returns the dead letters after an offset, in the order of their offsets.
 func (s *State) DeadLetters(ns, id string, after uint64, limit int) []Message {
 	dead := s.mail.DeadLetters(ns, id, after, limit)

@@ -15,6 +15,7 @@ import (
 //   - A failed message becomes a dead letter when its TTL is over.
 //   - Meanwhile it holds back the later messages, unless a ticket has sent it or it is for a service.
 //     These become dead letters too if they expire.
+//   - A failed copy for a service outlives the lease, and so does one for a device whose id is its owner.
 //   - A dead letter counts against the limits of its mailbox, is never dropped for space, and outlives
 //     the lease. If it is a copy, its original expires.
 type Nack struct {

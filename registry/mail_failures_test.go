@@ -272,6 +272,57 @@ func TestDeviceKeepsItsFailureAcrossRestarts(t *testing.T) {
 	b.waits("valve", 2)
 }
 
+func TestCommandForAnOfflineDeviceDiesBehindItsFailure(t *testing.T) {
+	b := newReliableMail(t, MailLimits{})
+	b.expect(OK, deviceGrant("valve", "valve"))
+	b.expect(OK, toOwner("valve", 1))
+	b.fail("valve", 1)
+	b.stop("valve")
+
+	brief := toOwner("valve", 2)
+	brief.TTL = 3000
+	b.deliver(brief, 0, 0)
+	b.deliver(toOwner("valve", 3), 0, 0)
+	b.pass(2 * time.Hour)
+	b.hasDead("valve", 1, 2, 3)
+}
+
+func TestFailedMessageToAServiceOutlivesTheLease(t *testing.T) {
+	b := newReliableMail(t, MailLimits{})
+	worker := &Grant{NS: "ns", ID: "worker", TTL: 10_000, Spec: Spec{Service: "room"}}
+	b.wantCode(OK, worker, toRoom(1), toRoom(2))
+	b.fail("worker", 1)
+	b.stop("worker")
+
+	b.expect(OK, worker)
+	b.shows("worker", 1)
+	b.pass(2 * time.Hour)
+	b.hasDead("worker", 1)
+}
+
+func TestRequeuedCommandHasTheStateOfItsCopy(t *testing.T) {
+	b := newReliableMail(t, MailLimits{})
+	b.wantCode(OK, deviceGrant("valve", "valve"), toOwner("valve", 1))
+	for _, step := range []struct {
+		command Command
+		want    MessageState
+	}{
+		{giveUp("valve", 1), MessageExpired},
+		{&Requeue{NS: "ns", ID: "valve", Message: messageID(1)}, MessagePending},
+		{&Ack{NS: "ns", ID: "valve", Messages: messageIDs(1)}, MessageAcked},
+	} {
+		b.expect(OK, step.command)
+		if got, _, _ := b.r.OwnerMessage("ns", "valve", messageID(1)); got.State != step.want {
+			t.Errorf("after %T: got %v, want %v", step.command, got.State, step.want)
+		}
+	}
+
+	r := b.expect(OK, &DeleteMail{NS: "ns", Owner: "valve", Message: new(messageID(1))})
+	if got := r.Mail.Message.State; got != MessageAcked {
+		t.Errorf("a late cancellation: got %v, want acked", got)
+	}
+}
+
 func TestOperatorReachesTheMailOfAnOfflineDevice(t *testing.T) {
 	for name, tt := range map[string]struct {
 		command Command

@@ -55,6 +55,11 @@ func (v mailView) IsPerson(ns, owner string) bool {
 	return !slices.ContainsFunc(v.AppendDevices(nil, ns, owner), isProgram)
 }
 
+func (v mailView) WasDevice(ns, owner string) bool {
+	o := v.state.owners.Find(ns, owner)
+	return o.WasSeen() && !o.WasSeenAsPerson()
+}
+
 func (v mailView) IsRoom(ns, service, sender string) bool {
 	return v.state.audienceOf(ns, service, sender) != withoutTickets
 }

@@ -65,7 +65,8 @@ var promises = []struct {
 		"internal/node":  "TestClusterStorm",
 	}},
 	{[]int{8}, "Mail", tests{
-		"registry":         "TestMailIsTheModel TestSendAgainHasOneEffect TestNothingOvertakesAStrictMessageThatDidNotFit",
+		"registry":         "TestMailIsTheModel TestSendAgainHasOneEffect TestNothingOvertakesAStrictMessageThatDidNotFit TestDeviceRunsItsCommandsInOrder",
+		"internal/node":    "TestMailIsHandledInOrderOrReported",
 		"clientsdk":        "TestInboxUnderFaults",
 		"clientsdk/outbox": "TestWhatWasPutSurvivesACrash",
 		"tests/e2e":        "TestKillAllWhileSending",

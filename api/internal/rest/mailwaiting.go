@@ -67,15 +67,15 @@ func tagWaiting(tag *params.ETag, m *registry.Message) {
 
 // GetOwnerMessage returns the state of a message to an owner, and the message while it waits.
 func (s *Mail) GetOwnerMessage(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	box := registry.Identity{NS: r.NS, ID: registry.OwnerMailbox(r.ID)}
+	var box registry.Identity
 	var m registry.Message
 	var known bool
 	r.View(func(replica *registry.Replica, mono time.Duration) {
-		if m, known = replica.Message(box.NS, box.ID, r.Message); m.State != registry.MessagePending {
+		if m, box, known = replica.OwnerMessage(r.NS, r.ID, r.Message); m.State != registry.MessagePending {
 			return
 		}
 		m.State = registry.MessageExpired // unless it has time left
-		if next := replica.WaitingMessages(r.NS, r.ID, m.Offset-1, 1, replica.ClusterNow(mono)); len(next) > 0 && next[0].ID == m.ID {
+		if next := replica.AllMessages(box.NS, box.ID, m.Offset-1, 1, replica.ClusterNow(mono)); len(next) > 0 && next[0].ID == m.ID {
 			m = next[0]
 		}
 	})

@@ -144,6 +144,10 @@ func (c *mailboxCommand) nackMessages(cmd *cobra.Command, r *command.Client, arg
 	if err != nil {
 		return err
 	}
+	if c.nack.GiveUp && done.Dead > 0 {
+		return c.Printf(cmd.OutOrStdout(), body, "gave up %s; %d pending.\n", render.Count(uint64(done.Dead), "message"), done.Pending)
+	}
+
 	dead := ""
 	if done.Dead > 0 {
 		dead = fmt.Sprint(", of which dead letters: ", done.Dead)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
 
@@ -23,7 +24,17 @@ func newPendingCmd() *cobra.Command {
 STATE is failing for a nacked message, blocking if that message holds back the later ones, and held for a message
 behind a blocking or a strict one.`,
 		Example: "  rollcall mailbox list web-1\n  rollcall mailbox nack web-1 f81d4fae-7dec-11d0-a765-00a0c91e6bf6 --give-up",
+		Args:    requireMailbox,
 	}, c.listPending, &c.Consistency)
+}
+
+// requireMailbox takes a missing id for the wish to list the mailboxes.
+func requireMailbox(cmd *cobra.Command, args []string) error {
+	err := command.RequireArgs(1, 1, "ID")(cmd, args)
+	if len(args) == 0 {
+		return exit.Usagef("%w\nTo list mailboxes, did you mean rollcall mail usage?", err)
+	}
+	return err
 }
 
 func (c *mailboxCommand) listPending(cmd *cobra.Command, r *command.Client, args []string) error {

@@ -83,7 +83,12 @@ func (s *Store) lacksEarlier(device uint32, home *mailbox) bool {
 	if s.core.Rules >= s.core.Needs.Reliable && !s.leases.IsPersonal(device) {
 		inOrder = home.pending
 	}
-	return len(inOrder) > 0 && !s.knows(s.mailboxOf(device), s.at(inOrder[len(inOrder)-1]).id)
+	return !s.knowsLast(s.mailboxOf(device), inOrder)
+}
+
+// knowsLast reports whether a mailbox, which may be nil, has had the last of some messages, if there are any.
+func (r *mailroom) knowsLast(b *mailbox, q sequence) bool {
+	return len(q) == 0 || r.knows(b, r.at(q[len(q)-1]).id)
 }
 
 // noteFailure is called for a message that is about to be dead or expired. If it is a strict or retained

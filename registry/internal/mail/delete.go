@@ -72,6 +72,10 @@ func (s *Store) Cancel(ns, owner string, id MessageID) Result {
 			}
 		}
 	}
+
+	if after, _, known := s.OwnerMessage(ns, owner, id); known && after.State == MessageAcked {
+		done.Message.State = MessageAcked
+	}
 	done.Revision = s.core.Revision
 	return done
 }

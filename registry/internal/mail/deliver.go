@@ -92,14 +92,20 @@ func (s *Store) Deliver(p *Post, owner, service string) (Fanout, Result) {
 		return Fanout{}, s.result(NoMessage)
 	}
 	leases, skipped, done := c.sortOut(s, home, leases)
-	measure := func() demand { return c.demand(s, home, leases) }
-	if code := s.admitMail(c.NS, c.Sender, len(c.Body.Data), int(record.Bit(c.Owner != "", 1)), len(leases), measure); code != OK {
+	blocked := s.blockedDevice(p, owner, home)
+	if code := c.admit(s, home, leases, blocked); code != OK {
 		return Fanout{}, s.result(code)
 	}
+
 	slot := c.addOriginal(s)
 	for _, l := range leases {
 		s.addCopy(s.prepareMailbox(c.NS, s.leases.ID(l), s.mailboxOf(l)), slot)
 	}
+	if blocked != nil {
+		s.addCopy(s.prepareMailbox(c.NS, owner, blocked), slot)
+		s.holdUpTo(blocked, blocked.last)
+	}
+
 	revision := s.core.Revision
 	s.changeMessage(slot, func(*message) { s.receipts[slot] = receipt{done, revision, c.sender()} })
 	if c.Owner == "" {
@@ -217,15 +223,26 @@ func (c *multicast) sortOut(s *Store, home *mailbox, leases []uint32) (open []ui
 	return open, skipped, done
 }
 
-// demand counts each copy like a message of its own, and an owner's original too.
-func (c *multicast) demand(s *Store, home *mailbox, leases []uint32) (d demand) {
-	if c.Owner != "" {
-		d = d.add(home, len(c.Body.Data))
+// admit makes space for the copies of some leases and of a blocked device, which may be nil. Each copy
+// counts like a message of its own, and an owner's original too.
+func (c *multicast) admit(s *Store, home *mailbox, leases []uint32, blocked *mailbox) Code {
+	size := len(c.Body.Data)
+	measure := func() (d demand) {
+		if c.Owner != "" {
+			d = d.add(home, size)
+		}
+		if blocked != nil {
+			d = d.add(blocked, size)
+		}
+		for _, slot := range leases {
+			d = d.add(s.mailboxOf(slot), size)
+		}
+		return d
 	}
-	for _, slot := range leases {
-		d = d.add(s.mailboxOf(slot), len(c.Body.Data))
-	}
-	return d
+
+	originals := int(record.Bit(c.Owner != "", 1))
+	copies := len(leases) + int(record.Bit(blocked != nil, 1))
+	return s.admitMail(c.NS, c.Sender, size, originals, copies, measure)
 }
 
 func (c *multicast) addOriginal(s *Store) uint32 {

@@ -82,12 +82,13 @@ func (r *mailroom) isStale(slot uint32) bool {
 	return m.marks&copied != 0 && m.offset <= r.boxes[m.box].stale && !r.outlivesLease(slot)
 }
 
-// outlivesLease reports whether a copy stays in its mailbox when the lease ends. A retained dead letter
-// does, since its original is gone. A device also keeps its failed messages and those behind them, so
+// outlivesLease reports whether a copy stays in its mailbox when the lease ends. A retained one does
+// if its original is gone. A device also keeps its failed messages and those behind them, so
 // that a restart neither resets their attempts nor changes their order.
 func (r *mailroom) outlivesLease(slot uint32) bool {
 	m := r.at(slot)
-	if m.marks&retained != 0 && (m.state == MessageDead || m.marks&moved != 0) {
+	lacksOriginal := m.state == MessageDead || m.marks&moved != 0 || r.isForService(slot)
+	if m.marks&retained != 0 && lacksOriginal {
 		return true
 	}
 
@@ -103,6 +104,26 @@ func (s *Store) offlineDevice(ns, owner string) *mailbox {
 		return nil
 	}
 	if _, holder := s.deviceOf(b); holder == owner {
+		return nil
+	}
+	return b
+}
+
+// blockedDevice returns the mailbox of an offline device if a message to its owner is to wait there, behind
+// a failed one. Otherwise it returns nil. home is the owner's mailbox, and may be nil.
+func (s *Store) blockedDevice(p *Post, owner string, home *mailbox) *mailbox {
+	b := s.mailbox(p.NS, owner)
+	if b == nil || !s.isBlocked(b) || b.behind {
+		return nil
+	}
+	if _, alive := s.leases.Find(p.NS, owner); alive || !s.leases.WasDevice(p.NS, owner) {
+		return nil
+	}
+
+	if s.knows(b, p.Message) || !s.limits.admit(b, uint64(len(p.Body.Data))) {
+		return nil
+	}
+	if home != nil && !s.knowsLast(b, home.pending) {
 		return nil
 	}
 	return b

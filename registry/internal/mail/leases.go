@@ -24,6 +24,8 @@ type Leases interface {
 	WasPersonal(ns, id string) bool
 	// IsPerson reports whether an owner is known to be a person.
 	IsPerson(ns, owner string) bool
+	// WasDevice reports whether an owner's id was its own name when it was last seen.
+	WasDevice(ns, owner string) bool
 	// IsRoom reports whether a sender's message to a service is one to a room.
 	IsRoom(ns, service, sender string) bool
 	// AppendDevices appends the devices of an owner, oldest first.

@@ -191,6 +191,19 @@ func (s *Store) Message(ns, id string, message MessageID) (Message, bool) {
 	return s.describe(slot), true
 }
 
+// OwnerMessage is Message for a message to an owner, and also returns the id of its mailbox. A dead letter
+// that was requeued has outlived its original, so its state in the device's mailbox counts.
+func (s *Store) OwnerMessage(ns, owner string, message MessageID) (m Message, id string, known bool) {
+	m, known = s.Message(ns, ownerMailbox+owner, message)
+	if m.State == MessageExpired && s.core.Rules >= s.core.Needs.Reliable {
+		requeued, _ := s.Message(ns, owner, message)
+		if requeued.State == MessagePending || requeued.State == MessageAcked {
+			return requeued, owner, true
+		}
+	}
+	return m, ownerMailbox + owner, known
+}
+
 // DeadLetters returns the dead letters after an offset, in the order of their offsets.
 func (s *Store) DeadLetters(ns, id string, after uint64, limit int) []Message {
 	b := s.mailbox(ns, id)
