@@ -132,14 +132,7 @@ ENDINGS = {
     "exception": ("raise ValueError", 1),
     "block": ("with lease: pass\nos._exit(0)", 0),
     "close": ("client.close()\nos._exit(0)", 0),
-    "SIGTERM": (TERMINATE, -signal.SIGTERM),
     "handler of SIGTERM": (f"signal.signal(signal.SIGTERM, lambda *_: sys.exit(7))\n{TERMINATE}", 7),
-    "SIGTERM in C code": (
-        "import ctypes\n"
-        "threading.Timer(0.1, os.kill, [os.getpid(), signal.SIGTERM]).start()\n"
-        "list(map(ctypes.CDLL(None).pthread_mutex_lock, [bytes(99)] * 2))",
-        -signal.SIGTERM,
-    ),
 }
 
 

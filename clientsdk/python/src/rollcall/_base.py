@@ -140,11 +140,6 @@ class BaseLease(_Named):
         """Keep a SIGTERM during a minimum hold from looking like a crash."""
         return _sigterm.handled(isinstance(self._core, Contender) and self._core.rest_of_hold() > 0)
 
-    def _open_inbox(self, background_acks: bool, ordered: bool) -> Inbox:
-        if background_acks:
-            _sigterm.handle_always()  # or the signal would kill the process with acks in its queue
-        return Inbox(self._core, background_acks, ordered)
-
     def _can_exit(self) -> bool:
         return not sys.is_finalizing() and not self._core.inherited()
 

@@ -18,7 +18,7 @@ from ._exits import HOOKS, in_main_thread, in_multiprocessing_child
 from ._keeper import Keeper, keepers, leave_all
 
 _users = 0  # of `_stand_in`
-_wakeup: tuple[int, int] | None = None  # a pipe, after `handle_always`
+_wakeup: tuple[int, int] | None = None  # a pipe, in a child of multiprocessing
 _forking = threading.local()  # `blocked` is true in a thread that has blocked SIGTERM for a fork
 
 
@@ -26,14 +26,8 @@ def prepare(keeper: Keeper) -> None:
     """Install the handler that a new lease needs, if any. The caller's thread calls this."""
     if keeper.drain_wait:
         _Delay.install()
-    elif "lock" not in keeper.body and in_multiprocessing_child():
-        handle_always()  # a pool stops its workers with SIGTERM, also when all is well
-
-
-def handle_always() -> None:
-    """End the leases if SIGTERM kills the process from now on."""
-    if not _wakeup and _install():
-        _watch_from_thread()
+    elif "lock" not in keeper.body and not _wakeup and in_multiprocessing_child() and _install():
+        _watch_from_thread()  # a pool stops its workers with SIGTERM, also when all is well
 
 
 @contextlib.contextmanager
@@ -95,7 +89,7 @@ def _die() -> None:
 
 
 def _watch_from_thread() -> None:
-    """React also while the main thread is blocked in C code and runs no handler, or the process would not stop."""
+    """React also while the main thread is blocked in C code and runs no handler, or a pool would wait for ever."""
     global _wakeup
     reader, writer = _wakeup = os.pipe()
     os.set_blocking(writer, False)

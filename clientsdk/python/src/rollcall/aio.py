@@ -13,7 +13,7 @@ from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, Bas
 from ._caller import Caller
 from ._contender import Contender
 from ._engine import Coro, T, run_async
-from ._feeds import Feed, Watch
+from ._feeds import Feed, Inbox, Watch
 from ._job import JobReport
 from ._keeper import BackgroundKeeper, Keeper, close
 from ._reasons import Reason
@@ -192,7 +192,7 @@ class Lease(_Holder):
         `background_acks`, they wait for the cluster. Without `ordered`, a nack holds back no later message,
         which suits a program that handles several at once.
         """
-        inbox = self._open_inbox(background_acks, ordered)
+        inbox = Inbox(self._core, background_acks, ordered)
         return Stream(inbox, lambda raw: Message(inbox, raw))
 
 
