@@ -300,6 +300,20 @@ func TestFailedMessageToAServiceOutlivesTheLease(t *testing.T) {
 	b.hasDead("worker", 1)
 }
 
+func TestFailedMailOfAProgramWithAnOwnerDoesNotExpireUnseen(t *testing.T) {
+	b := newReliableMail(t, MailLimits{})
+	b.expect(OK, &Grant{NS: "ns", ID: "printer", TTL: 10_000, Spec: Spec{Owner: "shop", Port: 631}})
+	b.wantCode(OK, toOwner("shop", 1), toOwner("shop", 2))
+	b.fail("printer", 1)
+	b.stop("printer")
+	b.pass(2 * time.Hour)
+	b.wantStored(b.saved())
+
+	if got := b.troubles(); len(got) != 1 || got[0].ID != "shop" || got[0].Unread.Count != 2 {
+		t.Errorf("got %+v, want two expired messages of the owner", got)
+	}
+}
+
 func TestRequeuedCommandHasTheStateOfItsCopy(t *testing.T) {
 	b := newReliableMail(t, MailLimits{})
 	b.wantCode(OK, deviceGrant("valve", "valve"), toOwner("valve", 1))
@@ -370,23 +384,30 @@ func TestUnreadMailIsTroubleOnlyForPrograms(t *testing.T) {
 		}
 	}
 
+	mixed := func(b ownerMail) {
+		offline("tab", "ann")(b)
+		offline("valve-7", "valve-7")(b)
+	}
+
 	for name, tt := range map[string]struct {
 		setup             func(ownerMail)
 		id, owner, sender string
 		ttl               uint64
 		isTrouble         bool
 	}{
-		"unknown id":                   {id: "x", isTrouble: true},
-		"a TTL of its own":             {id: "x", ttl: hourMS},
-		"online device":                {setup: online("x", "x"), owner: "x", isTrouble: true},
-		"offline device":               {setup: offline("x", "x"), owner: "x", isTrouble: true},
-		"unknown owner":                {owner: "x", isTrouble: true},
-		"unknown owner among devices":  {setup: offline("y", "y"), owner: "x", isTrouble: true},
-		"unknown owner among people":   {setup: offline("tab", "ann"), owner: "x"},
-		"unknown owner, from a ticket": {owner: "x", sender: SenderOwner + "eve"},
-		"online person":                {setup: online("tab", "x"), owner: "x"},
-		"offline person":               {setup: offline("tab", "x"), owner: "x"},
-		"closed tab":                   {setup: offline("x", "ann"), id: "x"},
+		"unknown id":                    {id: "x", isTrouble: true},
+		"a TTL of its own":              {id: "x", ttl: hourMS},
+		"online device":                 {setup: online("x", "x"), owner: "x", isTrouble: true},
+		"offline device":                {setup: offline("x", "x"), owner: "x", isTrouble: true},
+		"unknown owner":                 {owner: "x", isTrouble: true},
+		"unknown owner among devices":   {setup: offline("y", "y"), owner: "x", isTrouble: true},
+		"unknown owner among people":    {setup: offline("tab", "ann"), owner: "x"},
+		"unknown person beside devices": {setup: mixed, owner: "bob"},
+		"unknown device beside people":  {setup: mixed, owner: "valve-8", isTrouble: true},
+		"unknown owner, from a ticket":  {owner: "x", sender: SenderOwner + "eve"},
+		"online person":                 {setup: online("tab", "x"), owner: "x"},
+		"offline person":                {setup: offline("tab", "x"), owner: "x"},
+		"closed tab":                    {setup: offline("x", "ann"), id: "x"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newReliableMail(t, MailLimits{})
@@ -405,7 +426,7 @@ func TestUnreadMailIsTroubleOnlyForPrograms(t *testing.T) {
 			b.wantStored(b.saved())
 
 			got := b.troubles()
-			isTrouble := len(got) == 1 && got[0].ID == "x" && got[0].Unread.Count == 1 && got[0].Unread.Sender == sender
+			isTrouble := len(got) == 1 && got[0].ID == tt.id+tt.owner && got[0].Unread.Count == 1 && got[0].Unread.Sender == sender
 			if isTrouble != tt.isTrouble || len(got) > 1 {
 				t.Errorf("got %+v, want trouble: %v", got, tt.isTrouble)
 			}

@@ -3,6 +3,7 @@ package registry
 import (
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/rollcall/rollcall/registry/internal/mail"
 )
@@ -24,7 +25,8 @@ type MailTrouble struct {
 	// Dead has the dead letters, by the one that died last. AgeMS counts from its death.
 	Dead MailFault
 	// Unread has the messages that expired unread with DefaultMessageTTL, by the latest, for 24 hours
-	// after that one. AgeMS counts from its expiry. It has no Message, because the body is gone.
+	// after that one. With any TTL, it has those that a program's lease has left to its owner after a
+	// failure. AgeMS counts from the expiry. It has no Message, because the body is gone.
 	Unread MailFault
 }
 
@@ -44,7 +46,7 @@ func newMailFault(f mail.Fault) MailFault {
 // first step ends the scan.
 func (r *Replica) ScanMailTroubles(from int, mono time.Duration, found []MailTrouble) (_ []MailTrouble, next int, more bool) {
 	next, more = r.mail.ScanTroubles(from, r.ClusterNow(mono), func(t mail.Trouble) {
-		if t.IsOwner && r.seemsPerson(t.NS, t.ID, t.Unread.Sender) {
+		if t.IsOwner && !t.WasHeld && r.seemsPerson(t.NS, t.ID, t.Unread.Sender) {
 			return
 		}
 
@@ -62,16 +64,28 @@ func (r *Replica) ScanMailTroubles(from int, mono time.Duration, found []MailTro
 }
 
 // seemsPerson reports whether the owner who has missed a sender's message is a person. One that the cluster
-// has never seen counts as a device, unless a ticket has written to it or its namespace has only people.
+// has never seen counts as a person if a ticket has written to it, or if its namespace has people and no
+// device with a similar name.
 func (s *State) seemsPerson(ns, owner, sender string) bool {
 	if o := s.owners.Find(ns, owner); o.WasSeen() || len(o.Devices) > 0 {
 		return mailView{s}.IsPerson(ns, owner)
 	}
-
-	listed := func(devices bool) bool {
-		online, offline := s.CountOwners(ns, devices)
-		return online+offline > 0
+	if strings.HasPrefix(sender, SenderOwner) {
+		return true
 	}
-	hasOnlyPeople := listed(false) && !listed(true)
-	return hasOnlyPeople || strings.HasPrefix(sender, SenderOwner)
+
+	online, offline := s.CountOwners(ns, false)
+	return online+offline > 0 && !s.hasSimilarDevice(ns, owner)
+}
+
+// hasSimilarDevice reports whether the name of a device begins with the same letters as another name, up to
+// the first character that is no letter.
+func (s *State) hasSimilarDevice(ns, name string) bool {
+	end := strings.IndexFunc(name, func(r rune) bool { return !unicode.IsLetter(r) })
+	if end <= 0 {
+		return false
+	}
+
+	q := OwnerQuery{NS: ns, Prefix: name[:end], Online: true, Offline: true, Limit: 1}
+	return len(s.OwnersOfKind(q, true)) > 0
 }

@@ -18,6 +18,10 @@ const requeuedReason = "expired unread after a requeue"
 // diesAtExpiry reports whether a pending message becomes a dead letter when its time is over.
 func (s *Store) diesAtExpiry(slot uint32) bool {
 	m := s.at(slot)
+	if m.marks&original != 0 {
+		return false
+	}
+
 	metFailure := m.attempts > 0 || m.marks&retained != 0 || s.isHeldBack(slot)
 	return metFailure && !s.isStale(slot) && m.isForProgram(s.readerOf(s.boxes[m.box]))
 }

@@ -24,9 +24,20 @@ const catchUpHeadroom = 2
 func (s *Store) AbandonCopies(link Link) {
 	if b := s.linked(link); b != nil && b.copies > 0 && !(core.Planted && s.core.Faults.CopiesInherited) {
 		if s.isBlocked(b) {
-			s.holdUpTo(b, b.last)
+			s.keepHeldMail(b)
 		}
 		s.fallBehind(b, b.last)
+	}
+}
+
+// keepHeldMail is called for a blocked mailbox whose lease ends. A device keeps its copies. The next lease
+// of another owner may have any id, so its originals only remember that they were held back.
+func (s *Store) keepHeldMail(b *mailbox) {
+	s.holdUpTo(b, b.last)
+
+	_, owner := s.deviceOf(b)
+	if home := s.mailbox(b.NS, ownerMailbox+owner); home != nil && owner != b.ID {
+		s.holdUpTo(home, home.last)
 	}
 }
 

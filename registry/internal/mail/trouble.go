@@ -16,38 +16,45 @@ const (
 	unreadMS = 24 * 60 * 60 * 1000
 )
 
-// unreadMail counts the messages of a mailbox that have expired unread with the default TTL.
+// unreadMail counts the messages of a mailbox that have expired unread with the default TTL, or
+// as originals that were held back.
 type unreadMail struct {
 	count  uint64 // since the last pause of unreadMS
 	at     uint64 // cluster time of the latest
 	sender string // of the latest
+	held   bool   // one was held back, so it was for a program
 }
 
 func (u *unreadMail) isRecent(now uint64) bool { return u != nil && now < u.at+unreadMS }
 
 func (u *unreadMail) append(dst []byte) []byte {
-	return record.AppendString(record.AppendUvarints(dst, u.count, u.at), u.sender)
+	dst = record.AppendString(record.AppendUvarints(dst, u.count, u.at), u.sender)
+	return append(dst, record.Bit(u.held, 1))
 }
 
 func readUnreadMail(r *record.Reader) *unreadMail {
-	return &unreadMail{count: r.Uvarint(), at: r.Uvarint(), sender: r.Text()}
+	return &unreadMail{count: r.Uvarint(), at: r.Uvarint(), sender: r.Text(), held: r.Flags(1) != 0}
 }
 
 func (u *unreadMail) mix(h uint64) uint64 {
-	return digest.MixString(digest.Mix(digest.Mix(h, u.count), u.at), u.sender)
+	h = digest.Mix(digest.Mix(h, u.count), u.at)
+	return digest.MixString(digest.Mix(h, uint64(record.Bit(u.held, 1))), u.sender)
 }
 
 // noteUnread is called for a pending message whose time is over, and that becomes no dead letter.
 func (s *Store) noteUnread(slot uint32) {
 	m := s.at(slot)
 	b := s.boxes[m.box]
-	if m.ttl != DefaultTTL || !m.isForProgram(s.readerOf(b)) {
+	held := m.marks&original != 0 && s.isHeldBack(slot)
+	isUnexpected := m.ttl == DefaultTTL && m.isForProgram(s.readerOf(b))
+	if !held && !isUnexpected {
 		return
 	}
 
-	u := &unreadMail{count: 1, at: s.core.ClusterMS, sender: s.senders.of(slot).sender}
+	u := &unreadMail{count: 1, at: s.core.ClusterMS, sender: s.senders.of(slot).sender, held: held}
 	if b.unread.isRecent(u.at) {
 		u.count += b.unread.count
+		u.held = held || b.unread.held
 	}
 	s.setUnread(b, u)
 }
@@ -67,6 +74,7 @@ func (s *Store) setUnread(b *mailbox, u *unreadMail) {
 type Trouble struct {
 	NS, ID  string
 	IsOwner bool // ID is an owner, and the messages have waited for its devices
+	WasHeld bool // some of these were held back, so the owner is no person
 
 	Failing, Dead, Unread Fault
 	Held                  int // messages behind a failed one
@@ -113,6 +121,7 @@ func (r *mailroom) troubleOf(b *mailbox, now uint64) Trouble {
 		t.Held = len(b.pending) - r.indexAfter(b.pending, r.lastReadable(b))
 	}
 	if u := b.unread; u.isRecent(now) {
+		t.WasHeld = u.held
 		t.Unread = Fault{Count: int(u.count), AgeMS: now - min(now, u.at), Sender: u.sender}
 	}
 	return t
