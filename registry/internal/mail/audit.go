@@ -159,7 +159,8 @@ func auditSharing(s *Store) error {
 			continue
 		}
 		_, alive := s.leases.Find(b.NS, b.ID)
-		if b.copies != copies[b.local] || bound[b.local] && !alive && !b.behind || b.isEmpty() != r.idle.Has(b.local) {
+		isOrphaned := bound[b.local] && !alive && !b.behind
+		if b.copies != copies[b.local] || isOrphaned || b.isEmpty() != r.idle.Has(b.local) {
 			return fmt.Errorf("mailbox with %d copies and a lease (%v): %+v", copies[b.local], alive, b)
 		}
 		if b.behind {

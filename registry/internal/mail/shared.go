@@ -102,7 +102,7 @@ func (s *Store) releaseBody(slot uint32) {
 func (s *Store) addCopy(b *mailbox, of uint32) {
 	from, slot := s.at(of), s.takeSlot()
 	m := s.at(slot)
-	m.id, m.size, m.ttl, m.marks = from.id, from.size, from.ttl, copied|from.marks&(strict|personal)
+	*m = message{id: from.id, size: from.size, ttl: from.ttl, marks: copied | from.marks&(strict|personal)}
 	s.sources[slot] = s.bodyKey(of)
 	s.insertMessage(b, slot, from.until, s.senders.of(of))
 }

@@ -98,7 +98,7 @@ func (s *Store) ScanTroubles(from int, now uint64, add func(Trouble)) (next int,
 	for next = from; next < len(s.boxes) && work < scanStep; next++ {
 		work++
 		b := s.boxes[next]
-		if b == nil || len(b.nacked) == 0 && b.retainedDead == 0 && b.unread == nil {
+		if b == nil || !b.mayHaveTrouble() {
 			continue
 		}
 
@@ -108,6 +108,10 @@ func (s *Store) ScanTroubles(from int, now uint64, add func(Trouble)) (next int,
 		}
 	}
 	return next, next < len(s.boxes)
+}
+
+func (b *mailbox) mayHaveTrouble() bool {
+	return len(b.nacked) > 0 || b.retainedDead > 0 || b.unread != nil
 }
 
 // messagesPerStep is how many nacked messages or dead letters cost a scan as much as one mailbox.
