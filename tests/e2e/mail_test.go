@@ -114,12 +114,12 @@ func sendAcross(t *testing.T, c cluster, n int, middle func()) {
 	}
 }
 
-// refuseTheFirst nacks a message until it is a dead letter.
+// refuseTheFirst nacks a message five times, and gives it up with the last nack.
 func refuseTheFirst(t *testing.T, c cluster, epoch uint64, id string) {
 	t.Helper()
 	for attempt := uint32(1); attempt <= 5; attempt++ {
 		var nacked wire.Nacked
-		body := wire.Nack{Epoch: epoch, IDs: []string{id}, Attempt: attempt, Reason: "cannot be done"}
+		body := wire.Nack{Epoch: epoch, IDs: []string{id}, Attempt: attempt, Reason: "cannot be done", GiveUp: attempt == 5}
 		a := insist("POST", c[0].endpoint(), mailPath("away", "/nack"), body, &nacked)
 		if !a.ok() || nacked.Nacked != 1 || (nacked.Dead == 1) != (attempt == 5) {
 			t.Fatalf("nack %d: %s %+v", attempt, a, nacked)

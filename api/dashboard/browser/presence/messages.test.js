@@ -163,7 +163,10 @@ describe('a direct message', { concurrency: 2 }, () => {
   test('is not dropped for space until it has been seen', async (t) => {
     const { chat, ann } = await start(t);
     const texts = Array.from({ length: 205 }, (_, i) => `Line ${i}`);
-    for (const text of texts) await sendToAnn(chat, BOB, text);
+    for (const [i, text] of texts.entries()) {
+      await sendToAnn(chat, BOB, text);
+      if (i % 50 === 0) await awaitAnnsAcks(chat); // at most 100 messages of one sender may wait
+    }
     await awaitAnnsAcks(chat);
     await ann.page.reload();
     await select(ann, 'Bob');

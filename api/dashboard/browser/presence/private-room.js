@@ -190,6 +190,7 @@ function framesFor(targets) {
     send: [{ service }, { to: member.id }, { to: device.id }].map((to) => ({ ...to, body: 'let me in' })),
     ack: [{ ...device, up_to: 1 }],
     nack: [{ ...device, ids: [randomUUID()] }],
+    rewind: [{ id: device.id }, { id: member.id }],
     watch: [...watches, { service, view: 'people' }],
     missed: [{ id: 'any' }], // it concerns only this session's leases
     unwatch: [{ watch: 9999 }], // it can name only this session's watches
