@@ -280,8 +280,12 @@ func TestUnsentNackHoldsBackAfterAReclaim(t *testing.T) {
 		})()
 		o.post(t, 3)
 
+		// The push for the new epoch may arrive after the nack, and cause a further attempt.
 		pass(2 * meteredTTL)
-		o.wantCalls(t, 1, 1, 2, 3)
+		o.wantOrder(t, 1, 2, 3)
+		if got := o.calls.all(); len(got) < 4 {
+			t.Errorf("got the calls %v, want a retry of the first message", got)
+		}
 	})
 }
 
