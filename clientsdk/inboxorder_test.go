@@ -271,11 +271,14 @@ func TestOnlyTheClusterLetsAnOrderedMessageExpire(t *testing.T) {
 
 func TestUnsentNackHoldsBackAfterAReclaim(t *testing.T) {
 	inOrder(t, func(t *testing.T, o *orderBench) {
+		var evicted atomic.Bool
 		defer o.read(t, func(_ context.Context, m Received) error {
 			if m.Offset != 1 || m.Attempts > 0 {
 				return nil
 			}
-			o.with(func(c *cluster) { c.end(c.leases["web-1"], Evicted) })
+			if !evicted.Swap(true) {
+				o.with(func(c *cluster) { c.end(c.leases["web-1"], Evicted) })
+			}
 			return errDatabase
 		})()
 		o.post(t, 3)
