@@ -271,24 +271,24 @@ func TestOnlyTheClusterLetsAnOrderedMessageExpire(t *testing.T) {
 
 func TestUnsentNackHoldsBackAfterAReclaim(t *testing.T) {
 	inOrder(t, func(t *testing.T, o *orderBench) {
-		var evicted atomic.Bool
 		defer o.read(t, func(_ context.Context, m Received) error {
 			if m.Offset != 1 || m.Attempts > 0 {
 				return nil
 			}
-			if !evicted.Swap(true) {
-				o.with(func(c *cluster) { c.end(c.leases["web-1"], Evicted) })
-			}
+			time.Sleep(time.Second / 2) // until all messages are sent and fetched
+			o.all(func(n *modelNode) { n.noLeader = true })
 			return errDatabase
 		})()
 		o.post(t, 3)
 
-		// The push for the new epoch may arrive after the nack, and cause a further attempt.
+		// The eviction comes after the handler has returned, because an inbox ignores an error after its end.
+		pass(time.Second)
+		o.wantCalls(t, 1)
+		o.with(func(c *cluster) { c.end(c.leases["web-1"], Evicted) })
+		o.all(func(n *modelNode) { n.noLeader = false })
+
 		pass(2 * meteredTTL)
-		o.wantOrder(t, 1, 2, 3)
-		if got := o.calls.all(); len(got) < 4 {
-			t.Errorf("got the calls %v, want a retry of the first message", got)
-		}
+		o.wantCalls(t, 1, 1, 2, 3)
 	})
 }
 
