@@ -74,7 +74,7 @@ func TestALaggingNodeDoesNotRepeatAFailedMessageAfterItsSuccessor(t *testing.T) 
 	}
 }
 
-func TestANackBelowItsRulesLevelIsAPlainOne(t *testing.T) {
+func newServerBelowReliableMail(t *testing.T) *client {
 	n, c := newServer(t)
 	n.Mu.Lock()
 	n.Replica = registry.NewReplica("n1")
@@ -82,6 +82,11 @@ func TestANackBelowItsRulesLevelIsAPlainOne(t *testing.T) {
 	n.apply(&registry.SetRules{Level: registry.ReliableMailRules - 1}, &registry.Serve{Term: 1, ClusterID: "c1"})
 	n.Mu.Unlock()
 
+	return c
+}
+
+func TestANackBelowItsRulesLevelIsAPlainOne(t *testing.T) {
+	c := newServerBelowReliableMail(t)
 	c.mailOpenAndClose()
 	for attempt := 1; attempt <= 5; attempt++ {
 		got := into[wire.Nacked](c.do("POST", boxOfA+"/nack", `{"ids":["`+firstUUID+`"],"give_up":true,"unordered":true}`).is(200))

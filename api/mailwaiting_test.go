@@ -9,7 +9,6 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
 )
 
 func TestWaitingListsHeldMessagesInPages(t *testing.T) {
@@ -106,13 +105,7 @@ func TestDiscardChecksItsIDs(t *testing.T) {
 }
 
 func TestDiscardNeedsItsRulesLevel(t *testing.T) {
-	n, c := newServer(t)
-	n.Mu.Lock()
-	n.Replica = registry.NewReplica("n1")
-	n.Replica.Lead(1)
-	n.apply(&registry.SetRules{Level: registry.ReliableMailRules - 1}, &registry.Serve{Term: 1, ClusterID: "c1"})
-	n.Mu.Unlock()
-
+	c := newServerBelowReliableMail(t)
 	problem := c.do("POST", boxOfA+"/discard", `{"ids":["`+firstUUID+`"]}`).refuses(wire.CodeInvalidRequest)
 	if problem.Subcode != wire.SubcodeRulesLevel {
 		t.Errorf("got the subcode %q, want %q", problem.Subcode, wire.SubcodeRulesLevel)

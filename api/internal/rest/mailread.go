@@ -117,7 +117,7 @@ type mailQuery struct {
 	restarted bool // after was an offset that this mailbox never had, and is 0 instead
 }
 
-// GetDeadLetters lists the messages that were given up.
+// GetDeadLetters lists the dead letters of a mailbox.
 func (s *Mail) GetDeadLetters(_ context.Context, r *exchange.Request) (exchange.Response, error) {
 	p, after, err := beginNumberedPage(s.Service, r, params.ListKey("dead").With(r.NS, r.ID))
 	if err != nil {

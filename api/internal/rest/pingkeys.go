@@ -74,7 +74,8 @@ func (s *PingKeys) Ping(ctx context.Context, r *exchange.Request) (exchange.Resp
 // hasIncident reports whether an id is down as an instance or a machine, which can outlast its end record.
 func (s *PingKeys) hasIncident(ns, id string) bool {
 	return slices.ContainsFunc(s.Incidents.Stored().Open, func(in *incident.Incident) bool {
-		return in.NS == ns && in.Subject.Kind != wire.SubjectJob && in.Finding.Mail == nil && incident.LeaseID(in.Subject) == id
+		isAboutLease := in.Subject.Kind != wire.SubjectJob && in.Finding.Mail == nil
+		return in.NS == ns && isAboutLease && incident.LeaseID(in.Subject) == id
 	})
 }
 

@@ -30,8 +30,8 @@ func (s *Store) AbandonCopies(link Link) {
 	}
 }
 
-// keepHeldMail is called for a blocked mailbox whose lease ends. A device keeps its copies. The next lease
-// of another owner may have any id, so its originals only remember that they were held back.
+// keepHeldMail is called for a blocked mailbox whose lease ends. A device whose id is its owner keeps
+// its copies. Any other program may return under a new id, so the originals record that they were held back.
 func (s *Store) keepHeldMail(b *mailbox) {
 	s.holdUpTo(b, b.last)
 
