@@ -295,7 +295,7 @@ func (f *family) await(ctx context.Context, event <-chan struct{}) error {
 	select {
 	case <-event:
 		return nil
-	case <-f.parent.done:
+	case <-f.parent.Done():
 		return f.parent.Err()
 	case <-ctx.Done():
 	}

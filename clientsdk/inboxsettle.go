@@ -144,7 +144,7 @@ func (b *inbox) retrySettling(ctx context.Context, some []handledMessage, settle
 		}
 		epoch := b.lease.Epoch()
 		if epoch == 0 || epoch == refused {
-			if !notify.Closed(b.lease.done) {
+			if !notify.Closed(b.lease.Done()) {
 				continue
 			}
 			if h := b.lease.currentHold(); h.takenByOther() != nil || !some[0].isFinished() {

@@ -270,16 +270,13 @@ func (k *keeper) setConnected() {
 func (k *keeper) finish(err error) {
 	k.watchEpochEnd(0)
 	l := k.lease
-	l.mu.Lock()
-	l.err = err
-	l.mu.Unlock()
 	k.setState(Disconnected, err)
 	close(l.states.Chan())
 	if l.callbacks != nil {
 		close(l.callbacks)
 	}
 	l.cancel(err)
-	close(l.done)
+	l.end(err)
 }
 
 // recordRoundTrip adds one try to the statistics of the lease.

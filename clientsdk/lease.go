@@ -194,7 +194,8 @@ type Lease struct {
 	ctx       context.Context         // ends with the keeper, for the same reason
 	cancel    context.CancelCauseFunc // ends the keeper
 	ready     chan struct{}           // closed when the lease is connected for the first time
-	done      chan struct{}           // closed when the keeper has ended
+	kept      context.Context         // ends when the keeper has ended; its cause is Err
+	end       context.CancelCauseFunc // ends kept
 	states    notify.Backlog[Status]  // only the keeper sends to it and closes it
 	callbacks chan func()             // nil if the lease has none
 	meter     *meter
@@ -219,7 +220,6 @@ type Lease struct {
 	hold    heldLease
 	changed notify.Signal // broadcast when hold changes
 	status  Status
-	err     error // why the keeper has ended
 }
 
 // heldLease is the current grant, with the data of the last acknowledged heartbeat.
@@ -258,7 +258,7 @@ func (c *Client) Register(ctx context.Context, reg Registration) (*Lease, error)
 	select {
 	case <-l.ready:
 		return l, nil
-	case <-l.done:
+	case <-l.Done():
 		return nil, l.Err()
 	}
 }
@@ -284,13 +284,13 @@ func (c *Client) start(ctx context.Context, reg Registration, lock lockRequest) 
 		ctx:    ctx,
 		cancel: cancel,
 		ready:  make(chan struct{}),
-		done:   make(chan struct{}),
 		meter:  newMeter(c.config.Warning, c.config.Critical),
 		reg:    reg,
 		hold:   heldLease{id: reg.ID, ended: true},
 
 		panicAtStart: currentPanic(),
 	}
+	l.kept, l.end = context.WithCancelCause(context.WithoutCancel(ctx))
 	if reg.OnState != nil || reg.OnLost != nil || reg.OnQuality != nil {
 		l.startCallbacks()
 	}
@@ -313,18 +313,18 @@ func newUnusable() *Client {
 	return c
 }
 
+// Context returns a context that ends when the client no longer keeps the lease. [context.Cause]
+// then returns [Lease.Err]. It outlasts an expiry after which the client registers again.
+func (l *Lease) Context() context.Context { return l.kept }
+
 // Done returns a channel that is closed when the client no longer keeps the lease. Then Err
 // says why. Callbacks may still be called after that.
-func (l *Lease) Done() <-chan struct{} { return l.done }
+func (l *Lease) Done() <-chan struct{} { return l.kept.Done() }
 
 // Err returns nil as long as the client keeps the lease. After that it returns the reason:
 // the cause of the context's end, a *LostError, ErrLeft, ErrClosed, or the refusal of the
 // first grant.
-func (l *Lease) Err() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.err
-}
+func (l *Lease) Err() error { return context.Cause(l.kept) }
 
 // States returns a channel that delivers every change of state, and is closed after the
 // last one. It has room for 16 changes. If the reader is slower, the oldest are dropped.
@@ -462,7 +462,7 @@ func (l *Lease) await(ctx context.Context, isMet func(*heldLease) bool) error {
 		}
 		select {
 		case <-changed:
-		case <-l.done:
+		case <-l.Done():
 			return l.Err()
 		case <-ctx.Done():
 			return context.Cause(ctx)

@@ -1,6 +1,8 @@
 package clientsdk
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -227,4 +229,35 @@ func TestBootClockRunsOnlyInRealTime(t *testing.T) {
 			t.Errorf("%v passed in a bubble whose time stood still", got)
 		}
 	})
+}
+
+func TestContextEndsWithTheLease(t *testing.T) {
+	endings := map[string]struct {
+		end  func(*testing.T, *bench, *Lease)
+		want error
+	}{
+		"leave":    {func(t *testing.T, _ *bench, l *Lease) { _, _ = l.Leave(t.Context()) }, ErrLeft},
+		"close":    {func(_ *testing.T, b *bench, _ *Lease) { _ = b.client.Close() }, ErrClosed},
+		"takeover": {func(t *testing.T, b *bench, _ *Lease) { b.register(t, nil) }, ErrReplaced},
+	}
+	for name, ending := range endings {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *bench) {
+				l := b.register(t, nil)
+				ctx, first := l.Context(), l.Epoch()
+
+				b.suspend(2 * testTTL)
+				pass(testTTL)
+				if l.Epoch() <= first || ctx.Err() != nil {
+					t.Fatalf("after an expiry: got epoch %d and %v, want an epoch above %d and no error", l.Epoch(), ctx.Err(), first)
+				}
+
+				ending.end(t, b, l)
+				<-ctx.Done()
+				if cause := context.Cause(ctx); !errors.Is(cause, ending.want) || !errors.Is(l.Err(), cause) || !done(l) {
+					t.Errorf("got the cause %v, Err %v and done %v, want %v twice and true", cause, l.Err(), done(l), ending.want)
+				}
+			})
+		})
+	}
 }

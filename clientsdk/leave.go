@@ -35,7 +35,7 @@ func (l *Lease) Leave(ctx context.Context) (*wire.Certificate, error) {
 	l.notePanic()
 	l.cancel(ErrLeft)
 	select {
-	case <-l.done:
+	case <-l.Done():
 	case <-ctx.Done():
 	}
 	l.mu.Lock()
@@ -164,7 +164,7 @@ func (l *Lease) giveBackLater() {
 		return
 	}
 	l.client.spawn(func() {
-		<-l.done
+		<-l.Done()
 		l.client.keepGivingBack(l.unreleased())
 	})
 }
