@@ -92,7 +92,7 @@ func New(c Config) (*Server, error) {
 		c.Registry = prometheus.NewRegistry()
 	}
 	service, err := ops.New(ops.Config{
-		Node: c.Node, Addr: c.Addr, Limits: c.Limits, Access: c.Access, Rates: c.Rates,
+		Node: c.Node, Addr: c.Addr, Host: c.Host, Limits: c.Limits, Access: c.Access, Rates: c.Rates,
 		Registry: c.Registry, Logger: c.Logger,
 	})
 	if err != nil {

@@ -21,7 +21,10 @@ type Config struct {
 	Node    Node
 	Version string // of the program
 	Addr    string // the host and port that the node advertises for this API; may be empty
-	Limits  Limits
+	// Host is the address of the leases that programs on this machine register with only a port.
+	// The default is 127.0.0.1.
+	Host   string
+	Limits Limits
 	// AllowedHosts are the names, beside IP addresses and localhost, that a Host
 	// header may have: the node's advertised names and what its operator allows.
 	AllowedHosts []string

@@ -75,12 +75,14 @@ func TestPrometheusLabels(t *testing.T) {
 }
 
 func TestOnlyHostsBecomeTargets(t *testing.T) {
-	_, c := newServer(t)
+	n, c := newServer(t)
 	for i, address := range []string{
 		"10.0.0.9", "2001:DB8::7", "[2001:db8::8]", "web_1.example.", "::ffff:10.0.0.9",
 		"", "a/b", "u@a", "a?b", "a#b", "a b", "a%2f", `a"`, `a\b`, "a:b", "u@a:80", "http://a:80", ":80", "0.0.0.0:80", "http://a", "[a]", "[]", "[", ".", "a..b", "é", "fe80::1%eth0", "0.0.0.0", "::",
 	} {
-		c.register(fmt.Sprint("w", i), webAt(address))
+		// Past the API, which would fill in the unspecified hosts.
+		spec := registry.Spec{Service: "web", Address: address, Port: 80}
+		n.do(&registry.Grant{NS: wire.DefaultNS, ID: fmt.Sprint("w", i), TTL: 10_000, Spec: spec})
 	}
 	c.register("no-port", `{"service":"web","address":"a"}`)
 	c.expectTargets("", "10.0.0.9:80 [2001:db8::7]:80 [2001:db8::8]:80 web_1.example.:80 10.0.0.9:80")

@@ -154,6 +154,14 @@ func (k *certificates) lastPinged(ns, id string) Lease {
 	return Lease{}
 }
 
+// InheritedByPing returns the Spec whose values a ping of the id keeps if it leaves them out.
+func (s *State) InheritedByPing(ns, id string) Spec {
+	if slot, alive := s.leases.FindID(ns, id); alive {
+		return s.leaseCopy(slot).Spec
+	}
+	return s.certificates.lastPinged(ns, id).Spec
+}
+
 // updatePinged gives a pinged lease the Spec and the TTL of g. That is one event, or none if
 // nothing changes. It returns Result.Previous.
 func (s *State) updatePinged(slot uint32, g *Grant) *Lease {

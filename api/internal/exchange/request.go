@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/origin"
 	"github.com/rollcall/rollcall/api/internal/pagecache"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
@@ -154,6 +156,9 @@ func (r *Request) AuditedCaller() access.Caller {
 	who.Address = access.ClientAddress(r.HTTP.RemoteAddr)
 	return who
 }
+
+// Source returns the address that the request comes from, as its proxies tell it.
+func (r *Request) Source() netip.Addr { return origin.SourceOf(r.HTTP) }
 
 // RequestIDs makes ids for requests that have none: a random prefix for the process,
 // and a counter.

@@ -66,6 +66,7 @@ type hotRequest struct {
 	path, id, ns    []byte
 	host, requestID []byte
 	key             []byte // of a registration
+	forwardedFor    []byte // of a registration
 	authorization   []byte // nil without the header
 	trace           trace.Parent
 	body            []byte
@@ -201,7 +202,10 @@ func (q *hotRequest) readField(name, value []byte) bool {
 		return bytes.EqualFold(value, []byte("keep-alive"))
 	case "user-agent", "accept-encoding", "accept-language", "tracestate", "baggage":
 		return true
-	case "forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip":
+	case "x-forwarded-for":
+		q.proxied = true
+		return q.kind != hotRegistration || setOnce(&q.forwardedFor, value)
+	case "forwarded", "via", "x-forwarded-host", "x-forwarded-proto", "x-real-ip":
 		q.proxied = true
 		return true
 	}

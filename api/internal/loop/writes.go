@@ -2,11 +2,14 @@ package loop
 
 import (
 	"context"
+	"net"
+	"net/netip"
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/origin"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/render"
 )
@@ -28,12 +31,25 @@ func (l *Loop) performWrite(dst []byte) (int, []byte, error) {
 }
 
 func (l *Loop) registerLease(ctx context.Context, dst []byte) (int, []byte, error) {
-	lease := &ops.Registration{Who: l.access.Who, NS: l.ns, ID: l.id, Key: string(l.asked.key)}
+	lease := &ops.Registration{Who: l.access.Who, From: l.source(), NS: l.ns, ID: l.id, Key: string(l.asked.key)}
 	grant, created, err := l.server.RegisterLease(ctx, lease, params.Decoded(codec.Decode(l.asked.body, codec.JSON)))
 	if err != nil {
 		return 0, nil, err
 	}
 	return exchange.GrantStatus(created), render.AppendGrant(dst, &grant), nil
+}
+
+// source returns the origin.Source of a registration.
+func (l *Loop) source() netip.Addr {
+	var peer netip.Addr
+	if tcp, ok := l.conn.RemoteAddr().(*net.TCPAddr); ok {
+		peer = tcp.AddrPort().Addr()
+	}
+
+	if l.asked.forwardedFor == nil {
+		return origin.Source(peer)
+	}
+	return origin.Source(peer, string(l.asked.forwardedFor))
 }
 
 func (l *Loop) sendMessage(ctx context.Context, dst []byte) (status int, _ []byte, _ error) {

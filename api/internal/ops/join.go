@@ -31,6 +31,7 @@ func (s *Service) Join(ctx context.Context, l *Registration, f *params.Members, 
 		if err := s.admitMembership(ctx, l.Who, room, c); err != nil {
 			outcomes[i] = wire.RegisteredLease{ID: c.ID, Code: refuse(err)}
 		} else {
+			s.completeProxyGrant(l.From, c)
 			cmd.Rooms.Grants, places = append(cmd.Rooms.Grants, *c), append(places, i)
 		}
 	}

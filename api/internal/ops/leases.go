@@ -2,6 +2,7 @@ package ops
 
 import (
 	"context"
+	"net/netip"
 	"time"
 
 	"github.com/google/uuid"
@@ -29,6 +30,7 @@ func MakeID(ns, key string) string {
 // own: in the path and the headers of a request, or among the members of a frame.
 type Registration struct {
 	Who        access.Caller
+	From       netip.Addr // the origin.Source of the request
 	NS, ID     string
 	Key        string // the Idempotency-Key
 	MadeID     bool   // the client named no id; a contender's id gets the name of its lock as a prefix
@@ -83,6 +85,8 @@ func (s *Service) admitRegistration(ctx context.Context, l *Registration, f *par
 	if err := s.admitGrant(ctx, l.Who, cmd); err != nil {
 		return nil, err
 	}
+	s.completeGrant(l.From, cmd)
+
 	proposed = cmd
 	if lock.Name != "" {
 		if proposed, err = contend(cmd, lock); err != nil {
@@ -114,7 +118,7 @@ type Updated struct {
 }
 
 // UpdateLease changes what f, a wire.Patch, names.
-func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id string, f *params.Members) (Updated, error) {
+func (s *Service) UpdateLease(ctx context.Context, who access.Caller, from netip.Addr, ns, id string, f *params.Members) (Updated, error) {
 	patch := f.Patch(ns, id)
 	if err := f.Done(); err != nil {
 		return Updated{}, err
@@ -132,6 +136,9 @@ func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id str
 		if err := s.admitPersonPatch(ctx, who, patch); err != nil {
 			return Updated{}, err
 		}
+	}
+	if err := s.completePatch(ctx, from, patch); err != nil {
+		return Updated{}, err
 	}
 	asked := *patch
 	if err := s.admitDrain(ctx, patch); err != nil {

@@ -3,6 +3,7 @@ package ops
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
@@ -17,9 +18,9 @@ import (
 
 // PingLease commits a ping, and returns the lease as a read would show it: a wire.Lease, or after
 // a failure and for a paused job a wire.Gone. created is true if the ping made the id alive.
-func (s *Service) PingLease(ctx context.Context, who access.Caller, r job.Report) (lease any, created bool, err error) {
+func (s *Service) PingLease(ctx context.Context, who access.Caller, from netip.Addr, r job.Report) (lease any, created bool, err error) {
 	r.Plain = r.Timing == job.TimingChange{} && !r.AwaitRetry
-	_, result, err := s.ReportRun(ctx, who, r)
+	_, result, err := s.ReportRun(ctx, who, from, r)
 	if err != nil {
 		return nil, false, err
 	}
@@ -42,7 +43,11 @@ func (s *Service) PingLease(ctx context.Context, who access.Caller, r job.Report
 }
 
 // ReportRun commits what a job says about a run.
-func (s *Service) ReportRun(ctx context.Context, who access.Caller, r job.Report) (*job.Job, registry.Result, error) {
+func (s *Service) ReportRun(ctx context.Context, who access.Caller, from netip.Addr, r job.Report) (*job.Job, registry.Result, error) {
+	if err := s.completePing(ctx, from, &r.Ping); err != nil {
+		return nil, registry.Result{}, err
+	}
+
 	return s.ChangeJob(ctx, who, r.Ping.NS, r.Ping.ID, func(j *job.Job) error {
 		r := r
 		if err := s.Access.AuthorizePing(who, &r.Ping, j); err != nil {

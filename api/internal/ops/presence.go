@@ -58,6 +58,7 @@ func (s *Service) RegisterLeases(ctx context.Context, l *Registration, f *params
 		if err := s.admitGrant(ctx, l.Who, c); err != nil {
 			return wire.Registered{}, err
 		}
+		s.completeProxyGrant(l.From, c)
 		if c.ID == c.Spec.Parent.ID {
 			return wire.Registered{}, s.refusedGrant(c, &registry.Result{Code: registry.BadParent})
 		}

@@ -44,6 +44,7 @@ type Service struct {
 	Shares    *tenancy.Ledger
 	Budgets   budget.Set
 	shedder   *conns.Shedder
+	host      string // see Config.Host
 
 	Watches    *longlived.Pool // holds streams and long polls
 	WatchQuota longlived.WatchQuota
@@ -53,6 +54,7 @@ type Service struct {
 type Config struct {
 	Node     backend.Node
 	Addr     string // advertised
+	Host     string // of the leases on this machine; default 127.0.0.1
 	Limits   backend.Limits
 	Access   access.Config
 	Rates    ratelimit.Rates
@@ -81,6 +83,7 @@ func New(c Config) (*Service, error) {
 		Node: c.Node, Access: access.NewGuard(c.Access, c.Rates, c.Node, m, log), Limits: limits, Log: log, Metrics: m, RTTs: rtt.New(rtt.MaxHints),
 		Gates: gates, Budgets: budget.NewSet(), Watches: longlived.NewPool("watches", limits.Watches), WatchQuota: longlived.WatchQuota{Limit: limits.NamespaceWatches},
 		shedder: conns.NewShedder(c.Addr, c.Node.Status),
+		host:    cmp.Or(c.Host, "127.0.0.1"),
 	}
 	s.Shares, s.Watches.LastWriteTimeout = s.newShares(), conns.ClosingWriteTimeout
 	s.Shares.OwnerLimits = map[tenancy.OwnerLimit]int{tenancy.OwnerSessions: limits.OwnerSessions, tenancy.OwnerWatches: limits.OwnerWatches}

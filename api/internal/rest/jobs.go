@@ -65,7 +65,7 @@ func (s *Jobs) PostRun(ctx context.Context, r *exchange.Request) (exchange.Respo
 	if err := cmp.Or(r.Query.Err(), f.Done()); err != nil {
 		return exchange.Response{}, err
 	}
-	j, _, err := s.ReportRun(ctx, r.AuditedCaller(), report)
+	j, _, err := s.ReportRun(ctx, r.AuditedCaller(), r.Source(), report)
 	if err != nil {
 		return exchange.Response{}, err
 	}

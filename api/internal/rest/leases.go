@@ -71,7 +71,7 @@ func registrationOf(r *exchange.Request) (*ops.Registration, error) {
 	if len(match) > 1 || len(match) == 1 && match[0] != "*" {
 		return nil, problem.Invalid(headerIfNoneMatch, "%s: a registration accepts only *", headerIfNoneMatch)
 	}
-	return &ops.Registration{Who: r.AuditedCaller(), NS: r.NS, ID: r.ID, Key: key, OnlyAbsent: len(match) > 0}, nil
+	return &ops.Registration{Who: r.AuditedCaller(), From: r.Source(), NS: r.NS, ID: r.ID, Key: key, OnlyAbsent: len(match) > 0}, nil
 }
 
 // GetLease returns a lease, or the certificate of its end while that is kept.
@@ -92,7 +92,7 @@ func (s *Leases) GetLease(_ context.Context, r *exchange.Request) (a exchange.Re
 
 // PatchLease changes what the body names.
 func (s *Leases) PatchLease(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	lease, err := s.UpdateLease(ctx, r.AuditedCaller(), r.NS, r.ID, r.Members())
+	lease, err := s.UpdateLease(ctx, r.AuditedCaller(), r.Source(), r.NS, r.ID, r.Members())
 	return exchange.OK(lease), err
 }
 

@@ -12,6 +12,6 @@ func (s *Leases) PostPing(ctx context.Context, r *exchange.Request) (exchange.Re
 	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
 	}
-	lease, created, err := s.PingLease(ctx, r.AuditedCaller(), ping)
+	lease, created, err := s.PingLease(ctx, r.AuditedCaller(), r.Source(), ping)
 	return exchange.Response{Status: exchange.GrantStatus(created), Body: lease}, err
 }

@@ -308,7 +308,7 @@ func (c *session) problemFor(err error, op string) *wire.Problem {
 }
 
 func (c *session) updateLease(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
-	lease, err := c.server.UpdateLease(ctx, c.caller, q.ns, f.LeaseID("id"), f)
+	lease, err := c.server.UpdateLease(ctx, c.caller, c.from, q.ns, f.LeaseID("id"), f)
 	return lease, nil, err
 }
 
@@ -338,7 +338,8 @@ func (c *session) nackMessages(ctx context.Context, q *call, f *params.Members) 
 // registerLease grants a lease, which the session owns from then on.
 func (c *session) registerLease(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
 	lease := takeNewLease(f, q.ns)
-	lease.Who, lease.Admit = c.caller, c.leases.checkLimits
+	lease.Who, lease.From = c.caller, c.from
+	lease.Admit = c.leases.checkLimits
 	id := registry.Identity{NS: lease.NS, ID: lease.ID}
 	replaced := c.leases.expectTakeover(id)
 	granted, _, err := c.server.RegisterLease(ctx, lease, f)
@@ -355,7 +356,7 @@ func (c *session) registerLease(ctx context.Context, q *call, f *params.Members)
 
 // registerLeases grants a batch of leases, which the session owns from then on.
 func (c *session) registerLeases(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
-	batch := &ops.Registration{Who: c.caller, NS: q.ns}
+	batch := &ops.Registration{Who: c.caller, From: c.from, NS: q.ns}
 	takeConditions(f, batch)
 	if v := f.Peek("leases"); v != nil && len(v.List) <= wire.MaxRegistrations { // a longer list is invalid
 		if err := c.leases.checkCapacity(len(v.List)); err != nil {
@@ -375,7 +376,8 @@ func (c *session) joinRooms(ctx context.Context, q *call, f *params.Members) (an
 	if v := f.Peek("rooms"); v != nil {
 		leases += len(v.List)
 	}
-	device.Who, device.Admit = c.caller, func() error { return c.leases.checkCapacity(leases) }
+	device.Who, device.From = c.caller, c.from
+	device.Admit = func() error { return c.leases.checkCapacity(leases) }
 	replaced := c.leases.expectTakeover(registry.Identity{NS: q.ns, ID: device.ID})
 	joined, err := c.server.Join(ctx, device, f, func(err error) wire.Code { return c.problemFor(err, q.op).Code })
 	c.leases.requestDone(replaced, err == nil && joined.ReplacedEpoch == replaced)

@@ -187,6 +187,7 @@ func (s *Server) openSession(r *exchange.Request, protocol string) error {
 	c := newSession(s, format)
 	c.ws, c.conn, c.input = ws, ws.NetConn(), hijacker.input
 	c.requestID, c.caller = strings.Clone(r.Header.Get(wire.HeaderRequestID)), r.AuditedCaller()
+	c.from = r.Source()
 	c.hasParts = protocol == wire.SessionParts
 	c.window.required = c.hasParts
 	c.isGoSDK = r.HTTP.UserAgent() == goSDKUserAgent

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -44,6 +45,7 @@ type session struct {
 	wantsMisses atomic.Bool // see wire.MissedMessages
 
 	caller       access.Caller                 // the reader may set its token, before any request begins
+	from         netip.Addr                    // the origin.Source of the handshake
 	admitted     atomic.Pointer[budget.Caller] // see payer; nil in the lobby
 	stopTokenUse func()                        // nil in the lobby; only the reader uses it
 

@@ -65,6 +65,19 @@ func (c *Config) AdvertisedAddr(bound string) (string, error) {
 	return host, nil
 }
 
+// LeaseHost returns the host by which other machines reach the programs on this machine, if the HTTP
+// port is bound to that address. Any port that is open to other machines can pass leases on to them, so
+// the result is the first advertised host that is not loopback. It is "" for a node on loopback alone.
+func (c *Config) LeaseHost(httpBound string) string {
+	for _, bound := range []string{httpBound, c.RaftAddr, c.GossipAddr, c.Consul.Addr, c.DNS.Addr} {
+		host, err := c.AdvertisedHost(bound) // fails if the port is off
+		if err == nil && !isLoopback(host) {
+			return host
+		}
+	}
+	return ""
+}
+
 // ReplaceHost puts an IP address in place of a host name in the addresses to listen on.
 func (c *Config) ReplaceHost(name, ip string) {
 	for _, addr := range []*string{&c.HTTPAddr, &c.RaftAddr, &c.GossipAddr, &c.DNS.Addr, &c.Consul.Addr} {
