@@ -43,7 +43,7 @@ type Config struct {
 
 	// ResponseTimeout is how long an instance may take from the end of the request to the
 	// header of its response. The default is 30 s. A negative value means no limit, so that a
-	// hanging instance keeps each request until its context ends.
+	// hanging instance that has a lease keeps each request until its context ends.
 	ResponseTimeout time.Duration
 
 	// BreakAfter is the number of failures in a row that opens the circuit breaker of an
@@ -59,7 +59,7 @@ type Config struct {
 	// default keeps 32 idle connections per instance and 1,024 in all.
 	Transport *http.Transport
 
-	// Logger gets the changes of the breakers. The default discards them.
+	// Logger gets the changes of the breakers. The default is slog.Default.
 	Logger *slog.Logger
 }
 
@@ -70,7 +70,6 @@ func (c Config) withDefaults(service string) Config {
 	c.ResponseTimeout = cmp.Or(c.ResponseTimeout, 30*time.Second)
 	c.BreakAfter = cmp.Or(c.BreakAfter, 5)
 	c.BreakFor = cmp.Or(c.BreakFor, 5*time.Second)
-	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Transport == nil {
 		c.Transport = &http.Transport{
 			Proxy: http.ProxyFromEnvironment, MaxIdleConns: 1024, MaxIdleConnsPerHost: 32,
@@ -162,10 +161,12 @@ func withTimeout(dial dialFunc, timeout time.Duration) dialFunc {
 
 // RoundTrip sends a request to an instance, and returns the result of its last try.
 //
-// It tries another instance if it got no connection. It also does so after any other network
-// error and after the statuses 502, 503 and 504, if the request is idempotent and has no body or
-// a GetBody. As in net/http, that is a GET, HEAD, OPTIONS or TRACE, or a request with the header
-// Idempotency-Key or X-Idempotency-Key.
+// It tries another instance if it got no connection. A repeatable request also moves after any
+// other network error, and after the statuses 502, 503 and 504. While it has no response, it
+// moves as soon as its instance's lease has left the view and another instance is ready.
+//
+// As in net/http, a request is repeatable if it is a GET, HEAD, OPTIONS or TRACE, or has the
+// header Idempotency-Key or X-Idempotency-Key. If it has a body, it also needs GetBody.
 func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	if req.URL == nil || !strings.EqualFold(req.URL.Hostname(), t.config.Host) {
 		return t.toOthers.RoundTrip(req)

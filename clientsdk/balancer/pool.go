@@ -1,12 +1,14 @@
 package balancer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"slices"
+	"sort"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -29,6 +31,7 @@ var errNoVerdict = errors.New("the caller ended the request")
 // instance is an address that takes requests.
 type instance struct {
 	address string
+	id      string // of its lease
 	epoch   uint64 // of its lease; a process that restarts at the same address gets a new breaker
 	breaker *gobreaker.TwoStepCircuitBreaker[struct{}]
 }
@@ -37,10 +40,26 @@ type instance struct {
 type members struct {
 	alive, held []*instance
 	byAddress   map[string]*instance
-	leases      []wire.Lease
-	registered  int // leases, without those of tickets
+	leases      []wire.Lease // sorted by id
+	registered  int          // leases, without those of tickets
 	changed     <-chan struct{}
 	keepUntil   time.Time
+}
+
+// lists reports whether the lease of an instance is still alive, held or draining.
+func (m *members) lists(in *instance) bool {
+	i := sort.Search(len(m.leases), func(i int) bool { return m.leases[i].ID >= in.id })
+	return i < len(m.leases) && m.leases[i].ID == in.id && m.leases[i].Epoch == in.epoch
+}
+
+// hasOther reports whether an instance outside of tried takes requests.
+func (m *members) hasOther(tried []string) bool {
+	for address := range m.byAddress {
+		if !slices.Contains(tried, address) {
+			return true
+		}
+	}
+	return false
 }
 
 // pool chooses among the instances of a view. It has no goroutine: the first request after a
@@ -121,8 +140,8 @@ func (p *pool) load(known map[string]*instance) *members {
 			continue
 		}
 		in := known[address]
-		if epoch := m.leases[i].Epoch; in == nil || in.epoch != epoch {
-			in = p.newInstance(address, epoch)
+		if l := &m.leases[i]; in == nil || in.id != l.ID || in.epoch != l.Epoch {
+			in = p.newInstance(address, l)
 		}
 		if m.byAddress[address] = in; m.leases[i].State == "held" {
 			m.held = append(m.held, in)
@@ -134,18 +153,28 @@ func (p *pool) load(known map[string]*instance) *members {
 	return m
 }
 
-func (p *pool) newInstance(address string, epoch uint64) *instance {
-	return &instance{address, epoch, gobreaker.NewTwoStepCircuitBreaker[struct{}](gobreaker.Settings{
+func (p *pool) newInstance(address string, l *wire.Lease) *instance {
+	breaker := gobreaker.NewTwoStepCircuitBreaker[struct{}](gobreaker.Settings{
 		Name: address, Timeout: p.config.BreakFor,
 		ReadyToTrip:   func(c gobreaker.Counts) bool { return int(c.ConsecutiveFailures) >= p.config.BreakAfter },
 		IsExcluded:    func(err error) bool { return errors.Is(err, errNoVerdict) },
 		OnStateChange: p.logChange,
-	})}
+	})
+	return &instance{address: address, id: l.ID, epoch: l.Epoch, breaker: breaker}
 }
 
-func (p *pool) logChange(address string, _, to gobreaker.State) {
-	level := map[gobreaker.State]slog.Level{gobreaker.StateOpen: slog.LevelWarn, gobreaker.StateHalfOpen: slog.LevelDebug}[to]
-	p.config.Logger.Log(context.Background(), level, "a circuit breaker has changed its state",
+// logChange logs when an instance begins to fail and when it has recovered. The tests in between
+// repeat every BreakFor, so they are only for debugging.
+func (p *pool) logChange(address string, from, to gobreaker.State) {
+	level := slog.LevelDebug
+	if from == gobreaker.StateClosed {
+		level = slog.LevelWarn
+	} else if to == gobreaker.StateClosed {
+		level = slog.LevelInfo
+	}
+
+	log := cmp.Or(p.config.Logger, slog.Default())
+	log.Log(context.Background(), level, "rollcall balancer: a circuit breaker has changed its state",
 		"host", p.config.Host, "instance", address, "state", to.String())
 }
 

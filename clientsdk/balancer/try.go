@@ -32,9 +32,17 @@ func (t *Transport) balance(req *http.Request) (*http.Response, error) {
 	// Open breakers steer requests elsewhere. If all are open, failing the request without a try
 	// would turn a few bad requests into an outage, so it gets one, which is not repeated.
 	address, report := t.pool.pick(m, nil, true)
+	repeatable := isIdempotent(req) && stream == nil
 	for tried := []string{address}; ; tried = append(tried, address) {
 		a := &attempt{stream: stream}
-		res, err := t.toInstances.RoundTrip(a.request(req, address, body))
+		out := a.request(req, address, body)
+
+		var res *http.Response
+		if repeatable && len(tried) < t.config.Tries {
+			res, err = t.sendWhileListed(out, m.byAddress[address], tried)
+		} else {
+			res, err = t.toInstances.RoundTrip(out)
+		}
 		report(a.outcome(req, res, err))
 		if err != nil {
 			err = fmt.Errorf("instance %s, try %d: %w", address, len(tried), err)
@@ -45,7 +53,10 @@ func (t *Transport) balance(req *http.Request) (*http.Response, error) {
 		if m, _ = t.pool.current(); m == nil {
 			return res, err
 		}
-		if address, report = t.pool.pick(m, tried, a.stage.Load() == connecting); address == "" {
+
+		// A request that no instance has failed may go to one whose breaker is open.
+		lastResort := a.stage.Load() == connecting || errors.Is(err, errAbandoned)
+		if address, report = t.pool.pick(m, tried, lastResort); address == "" {
 			return res, err
 		}
 		if hasBody(req) && stream == nil {
