@@ -77,6 +77,7 @@ func TestRequestMovesOnlyFromAnEndedLeaseToAReadyInstance(t *testing.T) {
 		{"the other one drains", 3, func(b *bench) { b.update(lease("b", "draining")); b.remove("a") }, 30 * time.Second},
 		{"no try is left", 1, (*bench).replaceAWithB, 30 * time.Second},
 		{"the view is closed", 3, func(b *bench) { b.update(lease("b", "alive")); b.view.Close() }, 30 * time.Second},
+		{"only its address is back", 3, func(b *bench) { b.update(wire.Lease{ID: "a", Address: "a", Port: 80, Epoch: 2}) }, 30 * time.Second},
 		{"another one comes later", 3, func(b *bench) {
 			b.remove("a")
 			time.Sleep(5 * time.Second)

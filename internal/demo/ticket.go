@@ -4,8 +4,6 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/x509"
-	"encoding/base64"
-	"encoding/json"
 	"encoding/pem"
 	"time"
 
@@ -31,16 +29,17 @@ func (k ticketKey) register(ctx context.Context, sdk *clientsdk.Client) error {
 }
 
 func (k ticketKey) sign(p person) (string, error) {
-	now := time.Now()
-	claims, err := json.Marshal(map[string]any{
-		"aud": wire.TicketAudience + wire.DefaultNS, "sub": p.owner, "iat": now.Unix(), "exp": now.Add(ticketLife).Unix(),
-		"join": p.rooms, "public_profile": map[string]string{"name": p.name},
-	})
+	der, err := x509.MarshalPKCS8PrivateKey(ed25519.PrivateKey(k))
 	if err != nil {
 		return "", err
 	}
 
-	encode := base64.RawURLEncoding.EncodeToString
-	signed := encode([]byte(`{"alg":"EdDSA","typ":"JWT"}`)) + "." + encode(claims)
-	return signed + "." + encode(ed25519.Sign(ed25519.PrivateKey(k), []byte(signed))), nil
+	private := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
+	return clientsdk.SignTicket(private, clientsdk.TicketClaims{
+		Namespace: wire.DefaultNS,
+		Owner:     p.owner,
+		TTL:       ticketLife,
+		Join:      p.rooms,
+		Profile:   map[string]string{"name": p.name},
+	})
 }

@@ -1,15 +1,12 @@
 package main
 
 import (
-	"crypto"
 	"embed"
 	"encoding/json"
 	"io/fs"
 	"net/http"
 	"slices"
 	"time"
-
-	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
@@ -46,7 +43,7 @@ var static embed.FS
 
 // backend serves the page, signs tickets, bans users and keeps the rooms' history. Presence and live messages do not pass through it.
 type backend struct {
-	key     crypto.PrivateKey
+	key     []byte            // private, in PEM
 	nodes   []string          // the URLs to which browsers connect
 	cluster *clientsdk.Client // for bans
 	history history
@@ -80,16 +77,15 @@ func (b *backend) ticket(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "no such user", http.StatusUnauthorized)
 		return
 	}
-	ticket, err := jwt.NewWithClaims(jwt.SigningMethodEdDSA, jwt.MapClaims{
-		"aud":            "rollcall:" + namespace,
-		"iat":            time.Now().Unix(), // a ban refuses the tickets that were issued before it
-		"exp":            time.Now().Add(ticketLifetime).Unix(),
-		"sub":            u.ID,
-		"join":           u.Rooms,
-		"follow":         u.Friends,
-		"send":           "follow",
-		"public_profile": map[string]string{"name": u.Name},
-	}).SignedString(b.key)
+	ticket, err := clientsdk.SignTicket(b.key, clientsdk.TicketClaims{
+		Namespace: namespace,
+		Owner:     u.ID,
+		TTL:       ticketLifetime,
+		Join:      u.Rooms,
+		Follow:    u.Friends,
+		Send:      u.Friends,
+		Profile:   map[string]string{"name": u.Name},
+	})
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return

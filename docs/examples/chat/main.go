@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"crypto"
 	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/pem"
@@ -19,8 +18,6 @@ import (
 	"strings"
 	"syscall"
 	"time"
-
-	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
@@ -88,22 +85,30 @@ func run(ctx context.Context, listener net.Listener, nodes, keyFile string) (err
 	return nil
 }
 
-func readKey(file string) (crypto.PrivateKey, error) {
-	text, err := os.ReadFile(file)
+// readKey signs a ticket on trial, so that a wrong file stops the program instead of its first user.
+func readKey(file string) ([]byte, error) {
+	key, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}
-	return jwt.ParseEdPrivateKeyFromPEM(text)
+
+	_, err = clientsdk.SignTicket(key, clientsdk.TicketClaims{Owner: ann})
+	return key, err
 }
 
 // registerNewKey makes a key pair, and gives the cluster its public half.
-func registerNewKey(ctx context.Context, client *clientsdk.Client) (key ed25519.PrivateKey, id string, err error) {
-	public, key, err := ed25519.GenerateKey(nil)
+func registerNewKey(ctx context.Context, client *clientsdk.Client) (key []byte, id string, err error) {
+	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		return nil, "", err
 	}
-	der, err := x509.MarshalPKIXPublicKey(public)
+	der, err := x509.MarshalPKCS8PrivateKey(private)
 	if err != nil {
+		return nil, "", err
+	}
+	key = pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
+
+	if der, err = x509.MarshalPKIXPublicKey(public); err != nil {
 		return nil, "", err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
