@@ -112,7 +112,7 @@ internal/agent/servicefile:
 internal/agent/docker: api/consul internal/agent/state internal/catalog
 internal/agent: internal/advertise internal/agent/* api/consul api/dns api/wire clientsdk internal/catalog internal/catalog/ownhost
 clientsdk/balancer: clientsdk api/wire
-docs/examples/balanced docs/examples/scheduler docs/examples/shutdown: clientsdk clientsdk/*
+docs/examples/backend docs/examples/balanced docs/examples/scheduler docs/examples/shutdown: clientsdk clientsdk/*
 internal/tools/shop: clientsdk api/wire
 docs/examples/chat: api/wire clientsdk clientsdk/js internal/node internal/node/config
 internal/demo: api api/wire clientsdk internal/catalog internal/incident/receivers internal/node internal/node/config internal/peer
