@@ -128,7 +128,7 @@ func (c *child) runGuarded(ctx context.Context, lease heldLease, lost <-chan str
 
 // environment returns the environment of CMD. It leaves out an empty id and epoch 0.
 func environment(c *command.Connection, id string, epoch uint64) []string {
-	env := append(os.Environ(), "ROLLCALL_ADDR="+strings.Join(c.Addr, ","))
+	env := append(c.Environ(), "ROLLCALL_ADDR="+strings.Join(c.Addr, ","))
 	if c.TokenFile != "" {
 		env = append(env, clientsdk.EnvToken+"=", clientsdk.EnvTokenFile+"="+c.TokenFile)
 	}

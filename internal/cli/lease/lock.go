@@ -50,8 +50,8 @@ func newLockCmd() *cobra.Command {
 		Use:   "lock NAME [flags] -- CMD [ARGUMENT]...",
 		Short: "Wait for a lock, and run a command while holding it",
 		Long: `Wait for the lock NAME, first come first served, run CMD, and release the lock when CMD and its descendants have
-ended. CMD gets ROLLCALL_LOCK, ROLLCALL_ID and the fencing token ROLLCALL_EPOCH. Signals are forwarded to its process group.
-If CMD exits by itself, its descendants get --linger to finish. Then they are stopped, and that is reported.
+ended. CMD gets ROLLCALL_NS, ROLLCALL_LOCK, ROLLCALL_ID and the fencing token ROLLCALL_EPOCH. Signals are forwarded to
+its process group. If CMD exits by itself, its descendants get --linger to finish. Then they are stopped, and that is reported.
 
 If the lock cannot be renewed, they all get SIGTERM and then SIGKILL before anybody else can get the lock, even if
 rollcall itself is killed or stopped. Not covered are daemons (setsid), processes of other users (sudo), containers,
@@ -140,7 +140,7 @@ func (c *lockCommand) run(cmd *cobra.Command, args []string) error {
 	}
 	defer c.release(lock)
 	holdUntil := time.Now().Add(c.minHold)
-	c.env = append(environment(&c.Connection, lock.ID(), lock.Epoch()), "ROLLCALL_LOCK="+c.name, "ROLLCALL_NS="+c.Namespace(), holdersVariable(lock.ID(), c.limit))
+	c.env = append(environment(&c.Connection, lock.ID(), lock.Epoch()), "ROLLCALL_LOCK="+c.name, holdersVariable(lock.ID(), c.limit))
 	result, err := c.runGuarded(cmd.Context(), lock, lock.Context().Done(), &c.checks, c.env)
 	switch {
 	case err != nil:

@@ -43,9 +43,9 @@ func newPingCmd() *cobra.Command {
 		Long: `Register or renew the lease of a job that runs now and then. The lease expires unless the next ping comes within its
 TTL, or within the grace after the next time of its schedule. Flags that are left out keep their earlier values.
 
-With CMD, run it and then report its outcome; nothing is printed unless that fails. CMD runs even if the cluster is
-down. The exit code is CMD's, 128 + the signal that killed CMD, 127 if CMD is not found, or 126 if it cannot be executed.
-No ping is sent for a CMD that was asked to stop.
+With CMD, run it with ROLLCALL_NS and ROLLCALL_ID, and then report its outcome; nothing is printed unless that fails.
+CMD runs even if the cluster is down. The exit code is CMD's, 128 + the signal that killed CMD, 127 if CMD is not found,
+or 126 if it cannot be executed. No ping is sent for a CMD that was asked to stop.
 
 With CMD, each of --schedule, --tz, --grace, --max-duration, --start, --heartbeat, --await-retry, --keep-output and --once
 also records the run's start, host and duration for rollcall jobs. Such a run has failed if it is asked to stop.
@@ -110,6 +110,9 @@ func (c *pingCommand) run(cmd *cobra.Command, args []string) (err error) {
 		} else if differsFromSystem("/etc", c.ping.TZ, time.Now()) {
 			fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: the schedule is read in %s, as TZ or CRON_TZ says, but cron may follow /etc/localtime: add --tz\n", c.ping.TZ)
 		}
+	}
+	if len(job) > 0 {
+		c.LearnNamespace(cmd.Context()) // no warning after a failure, because cron would mail it
 	}
 	switch {
 	case len(job) > 0 && c.recordsRun():

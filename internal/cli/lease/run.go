@@ -51,7 +51,7 @@ func newRunCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run [flags] -- CMD [ARGUMENT]...",
 		Short: "Run a command and hold a lease for exactly as long as it runs",
-		Long: `Register a lease, run CMD with ROLLCALL_ID and ROLLCALL_EPOCH in its environment, renew the lease while CMD runs
+		Long: `Register a lease, run CMD with ROLLCALL_NS, ROLLCALL_ID and ROLLCALL_EPOCH set, renew the lease while CMD runs
 (with --check: only while a check succeeds), and release the lease when CMD exits. Signals are forwarded to CMD. The
 exit code is CMD's, 128 + the signal that killed CMD, 127 if CMD is not found, or 126 if it cannot be executed.
 Unless CMD exits with 0 or was asked to stop, the lease ends as failed, with the exit code or the signal as its reason.
@@ -132,6 +132,9 @@ func (c *runCommand) runHoldingLease(cmd *cobra.Command, args []string) error {
 	c.warnIfJob(cmd.Context(), r)
 	if c.reportRestart {
 		c.reportPredecessor(cmd.Context(), r.Client)
+	}
+	if c.startsFirst() && !c.LearnNamespace(cmd.Context()) {
+		fmt.Fprintln(c.errOut, "rollcall: the command gets no ROLLCALL_NS, because no node has named the token's namespace; if the command needs it, add --ns")
 	}
 	code, err := c.runChildUnderLease(cmd.Context(), r, registration)
 	if err != nil {

@@ -159,7 +159,7 @@ func (c *watchCommand) runHook(cmd *cobra.Command, r *command.Client, q clientsd
 	h := hookRunner{hookFlags: &c.hook, conn: &c.Connection, errOut: cmd.ErrOrStderr(), position: q.After}
 	switch {
 	case h.command != "":
-		h.deliver = deliverToCommand(h.command, cmd.OutOrStdout(), h.errOut)
+		h.deliver = deliverToCommand(h.command, h.conn, cmd.OutOrStdout(), h.errOut)
 	case h.post != "":
 		target, err := h.openTarget()
 		if err != nil {

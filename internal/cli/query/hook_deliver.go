@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/webhook"
@@ -18,13 +19,13 @@ import (
 type deliverFunc func(context.Context, *hookEvent) error
 
 // deliverToCommand runs a command line of the user. Nothing of an event is ever put into it.
-func deliverToCommand(line string, out, errOut io.Writer) deliverFunc {
+func deliverToCommand(line string, conn *command.Connection, out, errOut io.Writer) deliverFunc {
 	return func(ctx context.Context, e *hookEvent) error {
 		var body bytes.Buffer
 		if err := render.PrintJSON(&body, e); err != nil {
 			return err
 		}
-		child, release := newHookProcess(ctx, line, e)
+		child, release := newHookProcess(ctx, line, conn.Environ(), e)
 		defer release()
 		child.Stdin, child.Stdout, child.Stderr = &body, out, errOut
 		child.WaitDelay = time.Second // a process that it left in the background may hold the pipes

@@ -13,10 +13,10 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/disk"
 )
 
-// newHookProcess prepares a [command.Shell] with the variables of the event.
-func newHookProcess(ctx context.Context, line string, e *hookEvent) (child *exec.Cmd, release func()) {
+// newHookProcess prepares a [command.Shell] with env and the variables of the event.
+func newHookProcess(ctx context.Context, line string, env []string, e *hookEvent) (child *exec.Cmd, release func()) {
 	child, release = command.Shell(ctx, line)
-	child.Env = append(os.Environ(),
+	child.Env = append(env,
 		"ROLLCALL_EVENT_TYPE="+e.Type, "ROLLCALL_EVENT_ID="+e.ID, "ROLLCALL_EVENT_SERVICE="+e.Service, "ROLLCALL_EVENT_TEXT="+e.Text,
 		"ROLLCALL_EVENT_OWNER="+e.Owner)
 	return child, release

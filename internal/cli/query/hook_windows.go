@@ -10,10 +10,12 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 )
 
-// newHookProcess prepares cmd.exe. It gets no variables of the event, because it expands
+// newHookProcess prepares cmd.exe with env. It gets no variables of the event, because it expands
 // %NAME% before it parses a line, and would run the text of a client as a command.
-func newHookProcess(ctx context.Context, line string, _ *hookEvent) (child *exec.Cmd, release func()) {
-	return command.Shell(ctx, line)
+func newHookProcess(ctx context.Context, line string, env []string, _ *hookEvent) (child *exec.Cmd, release func()) {
+	child, release = command.Shell(ctx, line)
+	child.Env = env
+	return child, release
 }
 
 // tryLockFile locks a file until it is closed, or fails at once.
