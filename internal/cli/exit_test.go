@@ -45,7 +45,7 @@ func TestWrongUsageExitsWith2(t *testing.T) {
 		"run --service web":                      "run needs a command",
 		"run --check udp://x:1 -- sh":            "want tcp:// or http://",
 		"run --check nonsense -- sh":             "want tcp://HOST:PORT",
-		"run --grace 1s -- sh":                   "--grace needs --exclusive and --stop-when-lost",
+		"run --grace 1s -- sh":                   "--grace needs --exclusive",
 		"run --start-timeout 1s -- sh":           "--start-timeout needs --check",
 		"run --drain-wait -1s -- sh":             "--drain-wait must be 0 or more",
 		"run --stop-timeout 1s -- sh":            "--stop-timeout needs --check",

@@ -30,11 +30,10 @@ const graceUsage = "send SIGTERM to CMD this long before the lease can expire; a
 
 // child is the CMD of rollcall run, lock and ping.
 type child struct {
-	grace      time.Duration   // the flag --grace
-	linger     time.Duration   // the flag --linger
-	mustFinish bool            // --linger is set above 0, so CMD fails if that time runs out
-	quiet      bool            // the flag --quiet of lock
-	relay      supervise.Relay // nil without --drain-wait
+	grace  time.Duration   // the flag --grace
+	linger time.Duration   // the flag --linger
+	quiet  bool            // the flag --quiet of lock
+	relay  supervise.Relay // nil without --drain-wait
 
 	parent    string   // "run", "lock" or "ping"
 	binary    string   // path of CMD

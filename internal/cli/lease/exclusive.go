@@ -7,38 +7,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
-
-// guarded reports whether rollcall run uses its id as a lock.
-func (c *runCommand) guarded() bool { return c.exclusive && c.stopWhenLost }
-
-func (c *runCommand) checkGuardFlags(cmd *cobra.Command) error {
-	switch f := cmd.Flags(); {
-	case f.Changed("grace") && !c.guarded():
-		return exit.Usagef("--grace needs --exclusive and --stop-when-lost")
-	case f.Changed("linger") && !c.guarded():
-		return exit.Usagef("--linger needs --exclusive and --stop-when-lost; otherwise run does not stop what CMD leaves behind")
-	case f.Changed("start-timeout") && (!c.guarded() || len(c.checks) == 0):
-		return exit.Usagef("--start-timeout needs --check, --exclusive and --stop-when-lost")
-	case c.startFirst && c.guarded():
-		return exit.Usagef("--start-first does not go with --exclusive and --stop-when-lost: CMD may run only while it holds the lease")
-	case f.Changed("stop-timeout") && (c.guarded() || len(c.checks) == 0):
-		return exit.Usagef("--stop-timeout needs --check; with --exclusive and --stop-when-lost, CMD keeps the lease until it exits")
-	case c.stopTimeout < 0:
-		return exit.Usagef("--stop-timeout must be 0 or more")
-	case c.drainWait < 0:
-		return exit.Usagef("--drain-wait must be 0 or more")
-	case c.reclaim && c.guarded():
-		fmt.Fprintln(c.errOut, "rollcall: --reclaim has no effect with --exclusive and --stop-when-lost; for a standby, use rollcall lock")
-	}
-	return cmp.Or(c.checkLinger(cmd), c.checkGrace(c.ttl))
-}
 
 // runExclusively runs the command under a lease that has been granted, and returns its exit
 // code.

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/rollcall/rollcall/internal/cli/exit"
 )
 
@@ -16,16 +14,13 @@ const (
 	// lingerNotice is how long the wait for such processes stays silent.
 	lingerNotice = 2 * time.Second
 
-	lingerUsage = "how long processes that CMD leaves behind may run on; if set above 0, stopping them turns exit code 0 into 1"
+	lingerUsage = "how long processes that CMD leaves behind may take before they are stopped as a failure; 0 stops them at once, without one"
 )
 
-// checkLinger checks --linger. Its default does not make CMD fail, because scripts rely on
-// rollcall to stop their helpers.
-func (c *child) checkLinger(cmd *cobra.Command) error {
+func (c *child) checkLinger() error {
 	if c.linger < 0 {
 		return exit.Usagef("--linger %v: want 0 or more", c.linger)
 	}
-	c.mustFinish = c.linger > 0 && cmd.Flags().Changed("linger")
 	return nil
 }
 
@@ -36,15 +31,16 @@ func (c *child) announceLinger() {
 }
 
 // reportCutShort says that the descendants of CMD could not finish. It takes the exit code of CMD,
-// and returns the one for rollcall.
+// and returns the one for rollcall. The run has failed, unless the user has asked for the stop.
 func (c *child) reportCutShort(code int) int {
 	const reason = "processes that the command left behind were stopped"
-	fmt.Fprintf(c.errOut, "rollcall: %s, so their output may be incomplete (see --linger)\n", reason)
-	if code != exit.Done || !c.mustFinish {
+	if c.askedToStop || c.linger == 0 || code != exit.Done {
+		fmt.Fprintf(c.errOut, "rollcall: %s, so their output may be incomplete (see --linger)\n", reason)
 		return code
 	}
-	if !c.askedToStop {
-		c.failure = reason
-	}
+
+	c.failure = reason
+	fmt.Fprintf(c.errOut, "rollcall: the run has failed: %s, so their output may be incomplete; "+
+		"let the command wait for them or raise --linger (%v), or pass --linger 0 if they need not finish\n", reason, c.linger)
 	return exit.Failed
 }

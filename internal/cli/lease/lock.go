@@ -51,7 +51,8 @@ func newLockCmd() *cobra.Command {
 		Short: "Wait for a lock, and run a command while holding it",
 		Long: `Wait for the lock NAME, first come first served, run CMD, and release the lock when CMD and its descendants have
 ended. CMD gets ROLLCALL_NS, ROLLCALL_LOCK, ROLLCALL_ID and the fencing token ROLLCALL_EPOCH. Signals are forwarded to
-its process group. If CMD exits by itself, its descendants get --linger to finish. Then they are stopped, and that is reported.
+its process group. If CMD exits by itself, its descendants get --linger to finish. If they have to be stopped then,
+the run has failed, and exit code 0 becomes 1. --linger 0 stops them at once, without a failure.
 
 If the lock cannot be renewed, they all get SIGTERM and then SIGKILL before anybody else can get the lock, even if
 rollcall itself is killed or stopped. Not covered are daemons (setsid), processes of other users (sudo), containers,
@@ -119,7 +120,7 @@ func (c *lockCommand) checkFlags() error {
 
 func (c *lockCommand) run(cmd *cobra.Command, args []string) error {
 	c.name, c.forever = args[0], !cmd.Flags().Changed("wait")
-	if err := cmp.Or(c.checkFlags(), c.checkLinger(cmd), c.prepareChecks(cmd)); err != nil {
+	if err := cmp.Or(c.checkFlags(), c.checkLinger(), c.prepareChecks(cmd)); err != nil {
 		return err
 	}
 	if err := c.find(cmd, args[1:]); err != nil {

@@ -64,9 +64,10 @@ If they fail while an operator drains the lease, it is renewed until they pass a
 With --drain-wait, SIGTERM or SIGINT first drains the lease, and reaches CMD only after the wait, or at a second signal.
 Ctrl-C is not delayed. Under systemd, set KillMode=mixed, or CMD gets SIGTERM at once.
 
-With both --exclusive and --stop-when-lost, the id is a lock without a queue: CMD starts only after the lease is granted,
-and its process group gets SIGTERM and then SIGKILL before the lease can expire. Checks apply after their first success
-or after --start-timeout. To wait for a turn, as a standby does, use rollcall lock.`,
+With --exclusive, the id is a lock without a queue: CMD starts only after the lease is granted, and its process group
+gets SIGTERM and then SIGKILL before the lease can expire. Checks apply after their first success or after
+--start-timeout. To wait for a turn, as a standby does, use rollcall lock. With --stop-when-lost=false or --reclaim,
+--exclusive only refuses an id that is alive, so two copies can run at once.`,
 		Example: "  rollcall run --service web --id web-1 --address :8080 --check http://127.0.0.1:8080/healthz -- ./web",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
@@ -86,12 +87,12 @@ or after --start-timeout. To wait for a turn, as a standby does, use rollcall lo
 	f.DurationVar(&c.wait, "wait", time.Minute, "timeout for registering the lease; does not apply if CMD starts first")
 	f.BoolVar(&c.startFirst, "start-first", false, "start CMD at once, and register the lease when the cluster is reachable")
 	f.BoolVar(&c.reportRestart, "report-restart", false, "if the id is alive at the start, report that its earlier run was killed, as for lack of memory")
-	f.BoolVar(&c.exclusive, "exclusive", false, "fail if another holder has the id, instead of taking it over")
+	f.BoolVar(&c.exclusive, "exclusive", false, "fail if another holder has the id, and stop CMD before the lease can expire")
 	f.BoolVar(&c.reclaim, "reclaim", false, "register again after another holder took the id over, or an operator evicted it")
-	f.BoolVar(&c.stopWhenLost, "stop-when-lost", false, "send SIGTERM to CMD when the lease is lost permanently; with --exclusive, stop CMD before the lease can expire")
-	f.DurationVar(&c.grace, "grace", 0, "with --exclusive and --stop-when-lost: "+graceUsage)
-	f.DurationVar(&c.linger, "linger", defaultLinger, "with --exclusive and --stop-when-lost: "+lingerUsage)
-	f.DurationVar(&c.startTimeout, "start-timeout", time.Minute, "with --exclusive and --stop-when-lost: how long CMD may take to pass its first check")
+	f.BoolVar(&c.stopWhenLost, "stop-when-lost", false, "send SIGTERM to CMD when the lease is lost permanently (default: true with --exclusive, unless --reclaim is given)")
+	f.DurationVar(&c.grace, "grace", 0, "with --exclusive: "+graceUsage)
+	f.DurationVar(&c.linger, "linger", defaultLinger, "with --exclusive: "+lingerUsage)
+	f.DurationVar(&c.startTimeout, "start-timeout", time.Minute, "with --exclusive: how long CMD may take to pass its first check")
 	f.DurationVar(&c.stopTimeout, "stop-timeout", 5*time.Minute, "with --check: how long CMD may take to exit after a signal before failed checks end its lease")
 	f.DurationVar(&c.warnAfter, "warn-after", 5*time.Minute, "with --check: warn the receivers if CMD has not passed a check this long after its start; 0 never warns")
 	f.DurationVar(&c.drainWait, "drain-wait", 0, "on SIGTERM or SIGINT, drain the lease and wait this long before CMD gets the signal")
@@ -104,14 +105,8 @@ func (c *runCommand) runHoldingLease(cmd *cobra.Command, args []string) error {
 	}
 	defer func() { c.interrupt.Raise() }()
 	defer command.DiscardSignal(syscall.SIGPIPE)() // a log collector that exits must not end the command
-	if err := c.checkGuardFlags(cmd); err != nil {
+	if err := c.resolveFlags(cmd.Flags()); err != nil {
 		return err
-	}
-	if err := c.checkReportRestart(); err != nil {
-		return err
-	}
-	if cmd.Flags().Changed("warn-after") && (c.warnAfter < 0 || len(c.checks) == 0 || c.guarded()) {
-		return exit.Usagef("--warn-after %v: want 0 or more, and --check; with --exclusive and --stop-when-lost, use --start-timeout", c.warnAfter)
 	}
 	registration, err := c.sdkRegistration()
 	if err != nil {
@@ -213,7 +208,7 @@ func (c *runCommand) runChildUnderLease(ctx context.Context, r *command.Client, 
 func (c *runCommand) startsFirst() bool { return (c.startFirst || len(c.checks) > 0) && !c.guarded() }
 
 // reasonToStop returns why the command must not run on: the cluster refuses to register the
-// lease at all, or the lease is lost and --stop-when-lost is given. Without --check awaitGrant
+// lease at all, or the lease is lost and --stop-when-lost is set. Without --check awaitGrant
 // has returned a refusal before the command started.
 func (c *runCommand) reasonToStop(lease *clientsdk.Lease) error {
 	switch err := lease.Err(); {

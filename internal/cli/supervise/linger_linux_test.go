@@ -34,7 +34,7 @@ func TestStraysEndHoweverTheCommandEnds(t *testing.T) {
 		"lost":               {short, "1h", write("lost", ""), "code 143, stopped true"},
 		"SIGTERM":            {long, "1h", kill(syscall.SIGTERM), "code 143, stopped false"},
 		"lingering, cut off": {short, "1h", lingering(write("cut", "")), "code 0, stopped true"},
-		"lingering, SIGTERM": {long, "1h", lingering(kill(syscall.SIGTERM)), "code 0, stopped false"},
+		"lingering, SIGTERM": {long, "1h", lingering(kill(syscall.SIGTERM)), "code 143, stopped false"},
 		"lingering, SIGKILL": {short, "1h", lingering(kill(syscall.SIGKILL)), ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -28,7 +28,7 @@ func (w *watchdog) succeeded() bool { return w.exited && w.outcome.Status.ExitSt
 func (w *watchdog) signalLingering(s syscall.Signal) {
 	switch s {
 	case syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT:
-		if s == syscall.SIGINT && w.succeeded() { // Ctrl-C must also stop a calling script
+		if w.succeeded() { // the work is not done, and Ctrl-C must also stop a calling script
 			w.outcome.Status = syscall.WaitStatus(s)
 		}
 		w.stop(now() + w.StopMargin)
