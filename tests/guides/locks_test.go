@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"regexp"
 	"strings"
 	"sync/atomic"
@@ -78,15 +79,15 @@ func (s *site) contend(command string, code int, message string) {
 	s.fence(s.awaitTurns(2))
 }
 
-// fence lets two holders write in turn with the guide's SQL. Only the first one's late write is refused.
+// fence lets two holders write with the guide's SQL. Only the first one's late writes are refused.
 func (s *site) fence(epochs []string) {
-	s.write("fence.sql", s.code("locks", "sql", "UPDATE"))
-	s.run(python + fmt.Sprintf(` -c '
-import sqlite3
-db = sqlite3.connect(":memory:")
-db.executescript("CREATE TABLE jobs (id INT, state TEXT, epoch BIGINT); INSERT INTO jobs VALUES (7, NULL, 0)")
-rows = [db.execute(open("fence.sql").read(), {"1": epoch, "2": 7}).rowcount for epoch in (%[1]s, %[2]s, %[1]s, %[2]s)]
-assert rows == [1, 1, 0, 1], rows'`, epochs[0], epochs[1]))
+	s.write("table.sql", s.code("locks", "sql", "CREATE TABLE"))
+	s.write("fence.sql", s.code("locks", "sql", "INSERT"))
+
+	script, err := os.ReadFile("testdata/fence.py")
+	check(s.T, err)
+	s.write("fence.py", string(script))
+	s.run(python + " fence.py " + strings.Join(epochs, " "))
 }
 
 func releaseAtSIGTERM(s *site) {
