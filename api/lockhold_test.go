@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -209,7 +210,7 @@ func TestLockMinHold(t *testing.T) {
 		r.wantSuccessor(1, 1)
 	})
 	withRivals(t, "a negative time is refused", func(r lockRivals) {
-		if err := r.own.Lead(r.Context(), "job", work, clientsdk.LockMinHold(-1)); !clientsdk.IsInvalid(err) {
+		if err := r.own.Lead(r.Context(), "job", work, clientsdk.LockMinHold(-1)); !errors.Is(err, wire.CodeInvalidRequest) {
 			r.Error(err)
 		}
 	})

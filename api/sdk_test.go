@@ -81,7 +81,7 @@ func TestTheSDKSpeaksAsTheServerDoes(t *testing.T) {
 			if err != nil || then.Count != 1 || then.Alive[0].ID != "web-1" {
 				t.Errorf("%+v, %v", then, err)
 			}
-			if _, err := sdk.Alive(ctx, clientsdk.Query{At: time.Now()}); err != nil && !clientsdk.IsCompacted(err) {
+			if _, err := sdk.Alive(ctx, clientsdk.Query{At: time.Now()}); err != nil && !errors.Is(err, wire.CodeCompacted) {
 				t.Error(err)
 			}
 		})

@@ -8,7 +8,7 @@ import (
 	"net/url"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // CreateToken creates a token. The answer is the only place that has its text. It needs the

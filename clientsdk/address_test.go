@@ -88,7 +88,7 @@ func TestAPortIsNeverWithoutAnAddress(t *testing.T) {
 				t.Errorf("%+v", got)
 			}
 		}
-		b.with(func(c *cluster) { c.end(c.leases["web-1"], Expired) })
+		b.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseExpired) })
 		pass(testTTL)
 		if got := b.lease("web-1").reg; got.Address != ownTestAddress || got.Port != 8080 {
 			t.Errorf("granted again: %+v", got)

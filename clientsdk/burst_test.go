@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // dialGated returns a client that reaches the model as if over at most conns connections of its own.

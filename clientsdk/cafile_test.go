@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"os"
 	"testing"
+
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 func TestCAFileIsReloaded(t *testing.T) {
@@ -24,11 +26,11 @@ func TestCAFileIsReloaded(t *testing.T) {
 		name, content string
 		want          error
 	}{
-		{"unchanged", encode(other), ErrForeignCA},
+		{"unchanged", encode(other), transport.ErrForeignCA},
 		{"CA added", encode(other) + encode(own), nil},
 		{"half written", encode(own)[:100], nil},
 		{"empty", "", nil},
-		{"CA removed", encode(other), ErrForeignCA},
+		{"CA removed", encode(other), transport.ErrForeignCA},
 	} {
 		if err := os.WriteFile(path, []byte(step.content), 0o600); err != nil {
 			t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/callback"
+	"github.com/rollcall/rollcall/internal/sdk/callback"
 )
 
 // A callback can call runtime.Goexit, as t.Fatal does. That ends only this call and is
@@ -37,7 +37,7 @@ func TestCallbacksMayEndTheirGoroutine(t *testing.T) {
 			}
 		})
 		for range 3 {
-			b.with(func(c *cluster) { c.end(c.leases["web-1"], Expired) })
+			b.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseExpired) })
 			pass(testTTL)
 		}
 		b.all(func(n *modelNode) { n.down = true })

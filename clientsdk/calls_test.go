@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 func TestAliveAllWalksThePages(t *testing.T) {
@@ -41,7 +42,7 @@ func TestAliveAllWalksThePages(t *testing.T) {
 		}
 		b.all(func(n *modelNode) { n.script = slices.Repeat([]answer{problem(410, wire.CodeCompacted)}, 3) })
 		for _, err := range b.client.AliveAll(t.Context(), Query{}) {
-			if CodeOf(err) != wire.CodeCompacted {
+			if !errors.Is(err, wire.CodeCompacted) {
 				t.Errorf("got %v", err)
 			}
 		}
@@ -68,7 +69,7 @@ func TestQuestionsAreSpelledAsInTheContract(t *testing.T) {
 		if want := (Origin{"n1", "n1", 4720, 12 * time.Millisecond, "local"}); from != want {
 			t.Errorf("from %+v, want %+v", from, want)
 		}
-		if _, err := b.client.Lease(t.Context(), "a~b:c@d", Leader); !IsNotFound(err) {
+		if _, err := b.client.Lease(t.Context(), "a~b:c@d", Leader); !transport.IsNotFound(err) {
 			t.Errorf("got %v", err)
 		}
 		if asked.Path != "/v1/leases/a~b:c@d" || asked.RawQuery != "consistency=leader" {
@@ -148,18 +149,18 @@ func TestWhatIsTriedAgain(t *testing.T) {
 func TestTheMostTellingErrorIsReturned(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		b.all(func(n *modelNode) { n.down = true })
-		if _, err := b.client.Alive(t.Context(), Query{}); !IsUnreachable(err) || IsNoLeader(err) {
+		if _, err := b.client.Alive(t.Context(), Query{}); !transport.IsUnreachable(err) || IsNoLeader(err) {
 			t.Errorf("nobody there: %v", err)
 		}
 		b.node("n1", func(n *modelNode) { *n = modelNode{noLeader: true} })
 		for range 3 { // whichever endpoint comes first
-			if _, err := b.client.Alive(t.Context(), Query{}); !IsNoLeader(err) || IsUnreachable(err) {
+			if _, err := b.client.Alive(t.Context(), Query{}); !IsNoLeader(err) || transport.IsUnreachable(err) {
 				t.Errorf("a minority answers: %v", err)
 			}
 		}
 		b.client.transport.Endpoints.Position.Store(0)
 		b.node("n2", func(n *modelNode) { *n = modelNode{} })
-		if _, err := b.client.Lease(t.Context(), "nobody"); !IsNotFound(err) {
+		if _, err := b.client.Lease(t.Context(), "nobody"); !transport.IsNotFound(err) {
 			t.Errorf("after no_leader a definite answer: %v", err)
 		}
 	})
@@ -172,7 +173,7 @@ func TestDoReturnsTheBody(t *testing.T) {
 			t.Errorf("%s, %v, %v", raw, header, err)
 		}
 		raw, _, err = b.client.Do(t.Context(), "GET", "/v1/leases/y", nil, nil, nil)
-		if !IsNotFound(err) || len(raw) == 0 {
+		if !transport.IsNotFound(err) || len(raw) == 0 {
 			t.Errorf("a problem: %q, %v", raw, err)
 		}
 		var grant wire.Grant
@@ -195,17 +196,17 @@ func TestCallsByHand(t *testing.T) {
 		if l, err := c.Drain(ctx, "web-1", grant.Epoch); err != nil || l.State != "draining" {
 			t.Errorf("drain: %+v, %v", l, err)
 		}
-		if cert, err := c.Evict(ctx, "web-1"); err != nil || cert.Cause != string(Evicted) {
+		if cert, err := c.Evict(ctx, "web-1"); err != nil || cert.Cause != wire.CauseEvicted {
 			t.Errorf("evict: %+v, %v", cert, err)
 		}
-		if _, err := c.Release(ctx, "web-1", grant.Epoch); !IsEnded(err) {
+		if _, err := c.Release(ctx, "web-1", grant.Epoch); !errors.Is(err, wire.CodeLeaseEnded) {
 			t.Errorf("release: %v", err)
 		}
 		for name, err := range map[string]error{
 			"evict": second(c.Evict(ctx, "")), "lease": second(c.Lease(ctx, "")), "patch": second(c.Drain(ctx, "", 1)),
 			"heartbeat": second(c.Heartbeat(ctx, "", wire.Heartbeat{})), "node": c.RemoveNode(ctx, ""), "transfer": c.TransferTo(ctx, ""),
 		} {
-			if !IsInvalid(err) {
+			if !errors.Is(err, wire.CodeInvalidRequest) {
 				t.Errorf("%s of nobody: %v", name, err)
 			}
 		}
@@ -236,7 +237,7 @@ func TestThePastIsAskedAsInTheContract(t *testing.T) {
 		if asked.Path != "/v1/leases/web-1/history" || asked.RawQuery != "consistency=leader&limit=7" {
 			t.Errorf("asked %s", asked)
 		}
-		if _, err := c.History(t.Context(), "", 0); !IsInvalid(err) {
+		if _, err := c.History(t.Context(), "", 0); !errors.Is(err, wire.CodeInvalidRequest) {
 			t.Errorf("of nobody: %v", err)
 		}
 	})
@@ -314,7 +315,7 @@ func TestBulkTellsWhatTheNodeSaid(t *testing.T) {
 	}
 	defer c.Close()
 	body := &Body{Media: wire.TypeBackup, Open: func() (io.Reader, error) { return strings.NewReader(""), nil }}
-	if _, _, err := c.Bulk(context.Background(), http.MethodPost, wire.PathRestore, nil, body); !IsInvalid(err) {
+	if _, _, err := c.Bulk(context.Background(), http.MethodPost, wire.PathRestore, nil, body); !errors.Is(err, wire.CodeInvalidRequest) {
 		t.Errorf("refused with %v", err)
 	}
 	answer, _, err := c.Bulk(context.Background(), http.MethodGet, wire.PathSnapshot, nil, nil)

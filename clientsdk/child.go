@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // ChildRegistration describes a lease that ends with its parent.
@@ -193,7 +193,7 @@ func (c *Child) noteLoss(epoch uint64, err error) {
 	current := c.Epoch() == epoch // else the family is registering it again
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	withParent := gone.Certificate == nil && gone.Cause != Replaced || gone.Certificate != nil && gone.Certificate.WithParent
+	withParent := gone.Certificate == nil && gone.cause != wire.CauseReplaced || gone.Certificate != nil && gone.Certificate.WithParent
 	if c.reg.TTL != 0 || current && !withParent {
 		gone.Final = true
 		f.end(c, gone)
@@ -332,7 +332,7 @@ func (f *family) run(ctx context.Context) {
 			}
 			failures++
 			f.parent.client.transport.ReportRefusal("children", err)
-			backoff.Sleep(ctx, f.limitPause(max(familyRetry.PauseBefore(failures), RetryAfter(err))))
+			backoff.Sleep(ctx, f.limitPause(max(familyRetry.PauseBefore(failures), transport.RetryAfter(err))))
 			continue
 		}
 		if failures = 0; idle {
@@ -472,7 +472,7 @@ func (f *family) skipTaken(ctx context.Context, b *childBatch) {
 			continue
 		}
 		if i := slices.IndexFunc(b.children, func(c *Child) bool { return c.id == l.ID }); i >= 0 {
-			f.end(b.children[i], &LostError{ID: l.ID, Epoch: b.children[i].epoch, Cause: Replaced, CurrentEpoch: l.Epoch, Final: true})
+			f.end(b.children[i], &LostError{ID: l.ID, Epoch: b.children[i].epoch, cause: wire.CauseReplaced, CurrentEpoch: l.Epoch, Final: true})
 			b.children, b.body.Leases = slices.Delete(b.children, i, i+1), slices.Delete(b.body.Leases, i, i+1)
 		}
 	}
@@ -518,7 +518,7 @@ func (f *family) register(ctx context.Context, b *childBatch) error {
 // handleFailure handles the failure of a whole batch. If one child may be the cause, smaller
 // and smaller batches find it.
 func (f *family) handleFailure(b *childBatch, err error) error {
-	code := CodeOf(err)
+	code := transport.CodeOf(err)
 	byChild := code == wire.CodeInvalidRequest || code == wire.CodeTooLarge || code == wire.CodeForbidden
 	final := transport.IsDefinite(err) && code != wire.CodeUnauthenticated && lostBy(err, "", 0) == nil
 	if b.unsure && !final {
@@ -564,7 +564,7 @@ func (f *family) takeResults(b *childBatch, results []wire.RegisteredLease) (dra
 		}
 		f.queue = append(f.queue, c)
 		if waiting++; waiting == len(results) {
-			err = transport.WithRetryAfter(refusal, 0)
+			err = refusal
 		}
 	}
 	return drained, err
@@ -573,7 +573,7 @@ func (f *family) takeResults(b *childBatch, results []wire.RegisteredLease) (dra
 // takeGrant stores the new epoch of a child. The caller holds f.mu.
 func (f *family) takeGrant(c *Child, epoch uint64) {
 	if old := f.kept[c.id]; old != nil && old != c {
-		f.end(old, &LostError{ID: c.id, Epoch: old.epoch, Cause: Replaced, CurrentEpoch: epoch, Final: true})
+		f.end(old, &LostError{ID: c.id, Epoch: old.epoch, cause: wire.CauseReplaced, CurrentEpoch: epoch, Final: true})
 	}
 	if c.epoch == 0 {
 		close(c.settled)

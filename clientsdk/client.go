@@ -3,6 +3,7 @@ package clientsdk
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -14,9 +15,9 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // Client sends requests to one cluster, over any of its nodes. [New] makes a Client. It is
@@ -53,11 +54,7 @@ type Client struct {
 // New makes a client. It sends no request. An error means that the configuration is wrong.
 func New(config Config) (*Client, error) {
 	config = config.withDefaults()
-	caPath := config.CACert
-	if config.Transport != nil && !config.Session {
-		caPath = "" // the client opens no connection itself, so the file need not exist
-	}
-	credentials, err := config.credentials(caPath)
+	credentials, err := loadCredentials(config)
 	if err != nil {
 		return nil, fmt.Errorf("rollcall client: %w", err)
 	}
@@ -79,7 +76,7 @@ func New(config Config) (*Client, error) {
 		DialTimeout: config.DialTimeout, MaxConns: config.MaxConns, RequestTimeout: config.RequestTimeout,
 		Retry: transport.Retry(config.Retry), MaxAnswer: config.MaxAnswer, LowTraffic: config.LowTraffic,
 
-		Credentials: &credentials.source, Clock: c.clock, Meter: c.meter, Log: c.log,
+		Credentials: credentials, Clock: c.clock, Meter: c.meter, Log: c.log,
 		Base: c.base, Spawn: c.spawn, KeepNode: ErrLeft,
 	})
 	if err != nil {
@@ -95,6 +92,21 @@ func New(config Config) (*Client, error) {
 		c.transport.UseSession(c.session, c.transport.NewRotation())
 	}
 	return c, nil
+}
+
+func loadCredentials(config Config) (*transport.Credentials, error) {
+	if config.Ticket != nil && (config.Token != "" || config.TokenFile != "") {
+		return nil, errors.New("both a ticket and a token are given: with Config.Ticket, leave Token and TokenFile empty")
+	}
+
+	return transport.LoadCredentials(transport.CredentialsConfig{
+		Endpoints:  config.Endpoints,
+		Token:      config.Token,
+		TokenFile:  config.TokenFile,
+		CAFile:     config.CACert,
+		SkipCAFile: config.Transport != nil && !config.Session,
+		Log:        config.Logger,
+	})
 }
 
 // Close stops keeping all leases and gateways alive, waits for the client's goroutines, and

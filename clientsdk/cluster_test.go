@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // cluster is a model of a rollcall cluster behind an http.RoundTripper. It has all leases
@@ -251,15 +251,15 @@ func (c *cluster) now() time.Time { return time.Now().Add(c.skew) }
 func (c *cluster) bury() {
 	for _, l := range c.leases {
 		if l.live && c.now().After(l.deadline) {
-			c.end(l, Expired)
+			c.end(l, wire.CauseExpired)
 		}
 	}
 }
 
-func (c *cluster) end(l *modelLease, cause Cause) *wire.Certificate {
+func (c *cluster) end(l *modelLease, cause string) *wire.Certificate {
 	c.revision++
 	l.live = false
-	cert := &wire.Certificate{ID: l.id, Epoch: l.epoch, Cause: string(cause), LastSeq: l.seq, Revision: c.revision}
+	cert := &wire.Certificate{ID: l.id, Epoch: l.epoch, Cause: cause, LastSeq: l.seq, Revision: c.revision}
 	c.ended[l.epoch] = cert
 	if c.onEnd != nil {
 		c.onEnd(cert)
@@ -284,7 +284,7 @@ func (c *cluster) register(id string, req *http.Request, body []byte) answer {
 		if req.Header.Get(transport.HeaderIfNone) == "*" {
 			return answer{412, &wire.Problem{Code: wire.CodeIDTaken, Holder: &wire.Holder{Epoch: old.epoch}}}
 		}
-		c.end(old, Replaced)
+		c.end(old, wire.CauseReplaced)
 		status = 200
 	}
 	c.revision++
@@ -415,13 +415,13 @@ func (c *cluster) patch(id string, body []byte) answer {
 func (c *cluster) leave(id string, req *http.Request) answer {
 	l := c.leases[id]
 	if req.URL.Query().Get("evict") == "true" && l != nil && l.live {
-		return answer{200, c.end(l, Evicted)}
+		return answer{200, c.end(l, wire.CauseEvicted)}
 	}
 	epoch, _ := strconv.ParseUint(req.URL.Query().Get("epoch"), 10, 64)
 	if l != nil && l.live && l.epoch == epoch {
-		return answer{200, c.end(l, Left)}
+		return answer{200, c.end(l, wire.CauseLeft)}
 	}
-	if cert := c.ended[epoch]; cert != nil && cert.Cause == string(Left) {
+	if cert := c.ended[epoch]; cert != nil && cert.Cause == wire.CauseLeft {
 		return answer{200, cert}
 	}
 	return c.over(id, epoch)

@@ -3,9 +3,6 @@ package clientsdk
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -13,17 +10,16 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // DefaultEndpoint is used if Config names no endpoint. With a token that pins a CA, its
 // scheme is https.
-const DefaultEndpoint = "http://127.0.0.1:7700"
+const DefaultEndpoint = transport.DefaultEndpoint
 
 // DefaultRequestTimeout is the default of Config.RequestTimeout.
 const DefaultRequestTimeout = 6 * time.Second
@@ -80,7 +76,7 @@ type Config struct {
 	CACert string
 
 	// Transport replaces the client's own connections. Then the token's pin, CACert,
-	// DialTimeout and MaxConns have no effect on it (see [Credentials.TLSConfig]), and the
+	// DialTimeout and MaxConns have no effect on it, and the
 	// client does not close it. It must not follow redirects. If it limits the
 	// connections to a node, watches and inboxes can use up all of them, so that heartbeats
 	// are not sent and leases are lost.
@@ -166,7 +162,7 @@ type Config struct {
 // [Config.WithEnvNamespace] does. A client that ignores the variable logs a warning and refuses locks.
 func ConfigFromEnv() Config {
 	return Config{
-		Endpoints: splitList(os.Getenv(EnvAddr)),
+		Endpoints: transport.SplitList(os.Getenv(EnvAddr)),
 		Token:     strings.TrimSpace(os.Getenv(EnvToken)),
 		TokenFile: os.Getenv(EnvTokenFile),
 		CACert:    os.Getenv(EnvCACert),
@@ -180,16 +176,6 @@ func ConfigFromEnv() Config {
 func (c Config) WithEnvNamespace() Config {
 	c.Namespace = cmp.Or(os.Getenv(EnvNamespace), c.Namespace)
 	return c
-}
-
-func splitList(s string) []string {
-	var list []string
-	for part := range strings.SplitSeq(s, ",") {
-		if part = strings.TrimSpace(part); part != "" {
-			list = append(list, part)
-		}
-	}
-	return list
 }
 
 // withDefaults returns c with defaults in place of fields that are not set.
@@ -220,42 +206,6 @@ func orDefault[T int | int64 | float64 | time.Duration](field *T, value T) {
 	}
 }
 
-// endpoints parses Config.Endpoints. pinned says that the token pins a CA, so the nodes
-// themselves speak HTTPS.
-func (c Config) endpoints(pinned bool) ([]*url.URL, error) {
-	scheme, port, local := "http", defaultPort, DefaultEndpoint
-	switch {
-	case pinned:
-		scheme, local = "https", strings.TrimPrefix(DefaultEndpoint, "http://")
-	case c.CACert != "":
-		scheme, port = "https", "" // 443, as of a proxy
-	}
-	if len(c.Endpoints) == 0 {
-		c.Endpoints = []string{local}
-	}
-
-	// This comes first, because the other errors quote the endpoint, and a comma may have split a password.
-	if strings.ContainsAny(strings.Join(c.Endpoints, ""), "@?") {
-		return nil, errors.New("an endpoint has only a scheme, a host, a port and a path: remove its user, password or query")
-	}
-
-	list := make([]*url.URL, 0, len(c.Endpoints))
-	for _, entry := range c.Endpoints {
-		texts := splitList(entry)
-		if len(texts) == 0 {
-			return nil, fmt.Errorf("endpoint %q: it is empty", entry)
-		}
-		for _, text := range texts {
-			u, err := parseEndpoint(text, scheme, port)
-			if err != nil {
-				return nil, fmt.Errorf("endpoint %q: %w", text, err)
-			}
-			list = append(list, u)
-		}
-	}
-	return list, nil
-}
-
 // Retry says how often a call without a definite answer is tried, and how long the client
 // waits between tries: Base at first, then twice as long each time, up to Max. Half of each
 // pause is random.
@@ -263,64 +213,6 @@ type Retry struct {
 	Tries int           // default 3; 1 means that the call is not repeated
 	Base  time.Duration // default 50 ms
 	Max   time.Duration // default 2 s; a longer Retry-After of a node is cut to it
-}
-
-// defaultPort is the port of an endpoint that has neither a scheme nor a port.
-const defaultPort = "7700"
-
-// parseEndpoint parses the base URL of a node. The text may also be HOST or HOST:PORT; then
-// it gets the given scheme, and HOST gets the given port unless that is "".
-func parseEndpoint(text, scheme, port string) (*url.URL, error) {
-	hasScheme := strings.Contains(text, "://")
-	if !hasScheme {
-		if ip, err := netip.ParseAddr(text); err == nil && ip.Is6() {
-			text = "[" + text + "]"
-		}
-		text = scheme + "://" + text
-	}
-	u, err := url.Parse(escapeZone(text))
-	if err != nil {
-		if cause := errors.Unwrap(err); cause != nil {
-			err = cause // the caller adds the text to the error
-		}
-		return nil, err
-	}
-	switch {
-	case u.Scheme != "http" && u.Scheme != "https":
-		return nil, fmt.Errorf("scheme %q is neither http nor https", u.Scheme)
-	case u.Hostname() == "":
-		return nil, errors.New("the host is missing, write http://host:7700")
-	case u.Fragment != "":
-		return nil, errors.New("an endpoint has only a scheme, a host, a port and a path")
-	}
-	if u.Port() != "" {
-		if _, err := parsePort(u.Port()); err != nil {
-			return nil, err
-		}
-	} else if !hasScheme && port != "" {
-		u.Host = net.JoinHostPort(u.Hostname(), port)
-	}
-	u.Path = strings.TrimRight(u.Path, "/")
-	u.RawPath = ""
-	return u, nil
-}
-
-// escapeZone escapes the zone of an IPv6 address as a URL requires: [fe80::1%25eth0].
-func escapeZone(text string) string {
-	before, rest, _ := strings.Cut(text, "[")
-	address, after, found := strings.Cut(rest, "]")
-	if !found || strings.Contains(address, "%25") {
-		return text
-	}
-	return before + "[" + strings.Replace(address, "%", "%25", 1) + "]" + after
-}
-
-func parsePort(text string) (int, error) {
-	port, err := strconv.ParseUint(text, 10, 16)
-	if err != nil || port == 0 {
-		return 0, fmt.Errorf("port %q is not a number from 1 to 65535", text)
-	}
-	return int(port), nil
 }
 
 // splitAddress separates the address of a service from its port. The port may be part of
@@ -333,7 +225,7 @@ func parsePort(text string) (int, error) {
 func splitAddress(address string, port int) (host string, _ int) {
 	host = strings.TrimSpace(address)
 	if before, text, err := net.SplitHostPort(host); err == nil && isNumber(text) && !strings.Contains(before, "/") {
-		own, err := parsePort(text)
+		own, err := transport.ParsePort(text)
 		if err != nil || port != 0 && port != own {
 			return address, port
 		}
@@ -391,7 +283,7 @@ func (c *Client) nextEndpoint(endpoints *transport.Rotation) *url.URL {
 // "" if there is no route to it. Other clients of that endpoint can most likely reach this
 // machine at the same address. Connecting a UDP socket sends no packet.
 func addressTowards(ctx context.Context, endpoint *url.URL) string {
-	port := cmp.Or(endpoint.Port(), defaultPort) // any port will do
+	port := cmp.Or(endpoint.Port(), transport.DefaultPort) // any port will do
 	var dialer net.Dialer
 	conn, err := dialer.DialContext(ctx, "udp", net.JoinHostPort(endpoint.Hostname(), port))
 	if err != nil {
@@ -401,53 +293,6 @@ func addressTowards(ctx context.Context, endpoint *url.URL) string {
 	host, _, _ := net.SplitHostPort(conn.LocalAddr().String())
 	return host
 }
-
-// Credentials are the token of a [Config] and the authorities that it trusts, for programs
-// that open their own connections to the nodes. They are safe for concurrent use, and hold
-// nothing that must be closed.
-type Credentials struct{ source transport.Credentials }
-
-// Credentials reads and checks the token, the CA certificates and the endpoints, as [New]
-// does.
-func (c Config) Credentials() (*Credentials, error) { return c.credentials(c.CACert) }
-
-// credentials is Credentials with the CA file at caPath, or with none if that is "".
-func (c Config) credentials(caPath string) (*Credentials, error) {
-	switch {
-	case c.Ticket != nil && (c.Token != "" || c.TokenFile != ""):
-		return nil, errors.New("both a ticket and a token are given: with Config.Ticket, leave Token and TokenFile empty")
-	case c.Token != "" && c.TokenFile != "":
-		return nil, errors.New("both a token and a token file are given: set only one of " + EnvToken + " and " + EnvTokenFile)
-	}
-
-	cr := new(Credentials)
-	err := cr.source.Load(transport.CredentialsConfig{
-		Token: c.Token, TokenFile: c.TokenFile, CAFile: caPath,
-		Endpoints: c.endpoints, Explain: explainCertificate, Log: c.withDefaults().Logger,
-	})
-	if err != nil {
-		return nil, err
-	}
-	return cr, nil
-}
-
-// Endpoints returns the base URLs of the nodes, each with its scheme. The token may be sent
-// to these.
-func (cr *Credentials) Endpoints() []string {
-	list := make([]string, len(cr.source.Endpoints))
-	for i, endpoint := range cr.source.Endpoints {
-		list[i] = endpoint.String()
-	}
-	return list
-}
-
-// Token returns the current token, or "" if there is none.
-func (cr *Credentials) Token() string { return cr.source.Current().Text }
-
-// TLSConfig returns the configuration for connections to host, a name or an IP address
-// without a port. The certificate must name that host, and be signed by the CA that the
-// current token pins, or by one of Config.CACert or else of the system.
-func (cr *Credentials) TLSConfig(host string) *tls.Config { return cr.source.TLSConfig(host) }
 
 // Format prints the configuration without its token.
 func (c Config) Format(f fmt.State, verb rune) {
@@ -460,29 +305,3 @@ func (c Config) Format(f fmt.State, verb rune) {
 
 // LogValue logs the configuration without its token.
 func (c Config) LogValue() slog.Value { return slog.StringValue(fmt.Sprintf("%+v", c)) }
-
-// Reasons why there is no TLS connection to an endpoint. errors.Is finds them in the error
-// of a call.
-var (
-	ErrForeignCA       = errors.New("the certificate of the node is signed by a foreign CA")
-	ErrCertificateTime = errors.New("the certificate of the node is not valid at this time")
-	ErrNotHTTPS        = transport.ErrNotHTTPS
-)
-
-// explainCertificate adds to the error of a verification what the user can do about it.
-func explainCertificate(err error, pinned bool) error {
-	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
-	switch {
-	case isInvalid && invalid.Reason == x509.Expired:
-		return fmt.Errorf("%w: check the clock of this machine, which shows %s, and the node's clock, or renew the node's --tls-cert (%w)",
-			ErrCertificateTime, time.Now().UTC().Format(time.RFC3339), err)
-	case isInvalid:
-		return err
-	case errors.As(err, new(x509.HostnameError)):
-		return fmt.Errorf("%w: use one of the certificate's names, or add this one to the node's --allowed-hosts or --tls-cert", err)
-	case pinned:
-		return fmt.Errorf("%w: the token belongs to another cluster, or the secret was replaced and the token needs rollcall token repin; for a certificate of your own CA set %s (%w)",
-			ErrForeignCA, EnvCACert, err)
-	}
-	return fmt.Errorf("%w: set %s to a token of this cluster, or %s to a file with its CA (%w)", ErrForeignCA, EnvToken, EnvCACert, err)
-}

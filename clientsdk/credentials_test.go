@@ -38,7 +38,8 @@ func TestEndpointsOfAPinnedToken(t *testing.T) {
 		"http://localhost,http://[::1]": "http://localhost http://[::1]",
 	} {
 		t.Setenv(EnvAddr, text)
-		if got := strings.Join(orPanic(ConfigFromEnv().Credentials()).Endpoints(), " "); got != want {
+		endpoints := orPanic(loadCredentials(ConfigFromEnv())).Endpoints
+		if got := fmt.Sprint(endpoints); got != "["+want+"]" {
 			t.Errorf("%q is %q, want %q", text, got, want)
 		}
 	}
@@ -93,17 +94,17 @@ func TestAnUnusableTokenFileKeepsTheLastToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		file := newFile(t, "old")
-		cr := orPanic(Config{Endpoints: endpoints, TokenFile: file, Logger: slog.New(slog.NewTextHandler(&log, nil))}.Credentials())
+		cr := orPanic(loadCredentials(Config{Endpoints: endpoints, TokenFile: file, Logger: slog.New(slog.NewTextHandler(&log, nil))}))
 		// The whole pinned token is unusable because the endpoints are plain.
 		for _, content := range []string{"", pinnedToken()[:50], pinnedToken()} {
 			rewriteFile(t, file, content)
-			if pass(tokenFileEvery); cr.Token() != "old" {
+			if pass(tokenFileEvery); cr.Current().Text != "old" {
 				t.Errorf("%q was taken", content)
 			}
 		}
 		rewriteFile(t, file, "new")
-		if pass(tokenFileEvery); cr.Token() != "new" || strings.Count(log.String(), "WARN") != 1 {
-			t.Errorf("token %q, log:\n%s", cr.Token(), &log)
+		if pass(tokenFileEvery); cr.Current().Text != "new" || strings.Count(log.String(), "WARN") != 1 {
+			t.Errorf("token %q, log:\n%s", cr.Current().Text, &log)
 		}
 	})
 }

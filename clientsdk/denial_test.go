@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // refuser stands in front of the model cluster, and refuses requests with the code that it was given last.
@@ -44,7 +45,7 @@ func TestDenialOutranksLaterTroubleOfANode(t *testing.T) {
 				r.code.Store(code)
 				pass(testTTL)
 			}
-			if err := l.Status().Err; CodeOf(err) != test.want {
+			if err := l.Status().Err; transport.CodeOf(err) != test.want {
 				t.Errorf("%s: the status has %v", name, err)
 			}
 

@@ -2,6 +2,7 @@ package clientsdk
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"slices"
@@ -13,8 +14,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // moody serves requests as streams does, on nodes that can hang or lose their leader.
@@ -231,7 +232,7 @@ func TestBulkLeavesAHungNode(t *testing.T) {
 		}
 		defer answer.Close()
 		m.with(func() { m.hung["n2"], m.hung["n3"] = true, true })
-		if _, err := io.ReadAll(answer); !IsUnreachable(err) {
+		if _, err := io.ReadAll(answer); !transport.IsUnreachable(err) {
 			t.Errorf("an answer that stops coming ends with %v", err)
 		}
 	})
@@ -298,7 +299,7 @@ func TestANodeThatHasNothingIsNoAnswer(t *testing.T) {
 			t.Error("the blank node was believed")
 		}
 		m.with(func() { m.blank["n2"], m.blank["n3"] = true, true })
-		if page, err := c.Alive(t.Context(), Query{}); !IsTooStale(err) {
+		if page, err := c.Alive(t.Context(), Query{}); !errors.Is(err, wire.CodeTooStale) {
 			t.Errorf("%+v, %v", page, err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -339,7 +340,7 @@ func TestNodesThatFailedAreTriedBeforeTheSameOneAgain(t *testing.T) {
 			b.node("n1", func(n *modelNode) { n.script = slices.Repeat([]answer{problem(503, wire.CodeNoLeader)}, 3) })
 			b.node("n2", func(n *modelNode) { n.down = false })
 			b.client.transport.Endpoints.Position.Store(0)
-			if _, err := b.client.Lease(t.Context(), "nobody"); !IsNotFound(err) {
+			if _, err := b.client.Lease(t.Context(), "nobody"); !transport.IsNotFound(err) {
 				t.Fatalf("got %v", err)
 			}
 			b.node("n2", func(n *modelNode) { n.down = true })

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // streams serves requests inside this process, so that they work in virtual time. Answers
@@ -126,7 +127,7 @@ func TestOversizedEventIsErrAnswerTooLarge(t *testing.T) {
 	inBubble(t, node, func(t *testing.T, c *Client) {
 		c.transport.MaxAnswer = 1000
 		w := newWatcher(c, WatchQuery{})
-		if _, err := w.followNode(t.Context(), func(Change) bool { return true }); !errors.Is(err, ErrAnswerTooLarge) {
+		if _, err := w.followNode(t.Context(), func(Change) bool { return true }); !errors.Is(err, transport.ErrTooLarge) {
 			t.Errorf("the stream ended with %v", err)
 		}
 	})

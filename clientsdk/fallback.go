@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // This file decides when a client falls back from batches to single heartbeats. That costs a client
@@ -81,7 +81,7 @@ func (s *leaseRenewal) pauseBatches(d time.Duration, why any) bool {
 
 // noteBatchResult gets the result of each try of a batch, also a late one.
 func (s *leaseRenewal) noteBatchResult(err error) {
-	if CodeOf(err) == wire.CodeNoLeader {
+	if errors.Is(err, wire.CodeNoLeader) {
 		s.noLeader.Store(true)
 	}
 	if err != nil {
@@ -157,7 +157,7 @@ func (s *leaseRenewal) trySingle() bool {
 
 // isRefusedByNode reports whether a node has refused the batch as such, or because of a rate limit.
 func isRefusedByNode(err error) bool {
-	code := CodeOf(err)
+	code := transport.CodeOf(err)
 	if code == "" || isUnauthenticated(err) {
 		return false
 	}
@@ -166,8 +166,8 @@ func isRefusedByNode(err error) bool {
 
 // isUnauthenticated reports whether a node or a proxy has refused the token, as it would for any request.
 func isUnauthenticated(err error) bool {
-	if e, ok := errors.AsType[*StatusError](err); ok {
+	if e, ok := errors.AsType[*transport.StatusError](err); ok {
 		return e.Status == http.StatusUnauthorized
 	}
-	return CodeOf(err) == wire.CodeUnauthenticated
+	return errors.Is(err, wire.CodeUnauthenticated)
 }

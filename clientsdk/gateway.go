@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/callback"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/sdk/callback"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 var (
@@ -302,7 +302,7 @@ func (g *Gateway) deliverBatch(ctx context.Context, a *transport.Retrier, batch 
 	shortest := slices.MinFunc(batch, func(a, b *beat) int { return cmp.Compare(a.ttl, b.ttl) })
 	s := &gatewayRenewal{renewal: renewal{Retrier: a, client: g.client, pace: pace{shortest.ttl}}, trips: &g.trips}
 	s.owner = s
-	if CodeOf(s.send(ctx, batch)) == wire.CodeForbidden {
+	if errors.Is(s.send(ctx, batch), wire.CodeForbidden) {
 		if own := g.withoutForeignIDs(ctx, batch, s.pace.tryTimeout()); len(own) > 0 {
 			_ = s.send(ctx, own) // each result has the error
 		}
@@ -313,7 +313,7 @@ func (g *Gateway) deliverBatch(ctx context.Context, a *transport.Retrier, batch 
 		results[i] = b.BeatResult
 	}
 	g.settleBatch(leases, results)
-	asked = min(RetryAfter(results[0].Err), s.pace.tryTimeout())
+	asked = min(transport.RetryAfter(results[0].Err), s.pace.tryTimeout())
 
 	if ctx.Err() == nil {
 		g.callbackMu.Lock()

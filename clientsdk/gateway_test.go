@@ -152,7 +152,7 @@ func TestGatewayTellsWhoIsGone(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		results := new(journal[[]BeatResult])
 		g := crew(t, b, 3, GatewayConfig{OnResults: results.add})
-		b.with(func(c *cluster) { c.end(c.leases["d1"], Expired) })
+		b.with(func(c *cluster) { c.end(c.leases["d1"], wire.CauseExpired) })
 		for i := range 3 {
 			_ = g.Beat(fmt.Sprintf("d%d", i))
 		}
@@ -278,7 +278,7 @@ func TestGatewayReportsWhatGotNoAnswer(t *testing.T) {
 
 func TestGatewayIsBounded(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
-		if _, err := NewGateway(b.client, GatewayConfig{Batch: wire.MaxBeats + 1}); !IsInvalid(err) {
+		if _, err := NewGateway(b.client, GatewayConfig{Batch: wire.MaxBeats + 1}); !errors.Is(err, wire.CodeInvalidRequest) {
 			t.Errorf("a batch too large: %v", err)
 		}
 		g := crew(t, b, 2, GatewayConfig{Leases: 2})
@@ -335,7 +335,7 @@ func TestGatewayGivesBackAGrantThatWasRefusedLater(t *testing.T) {
 			b.node(name, func(n *modelNode) { n.script = []answer{problem(429, wire.CodeRateLimited)} })
 		}
 		_, err := g.Grant(t.Context(), "d0", wire.Registration{TTLMS: 86_400_000})
-		if CodeOf(err) != wire.CodeRateLimited {
+		if !errors.Is(err, wire.CodeRateLimited) {
 			t.Errorf("got %v", err)
 		}
 		pass(time.Minute)

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rollcall/rollcall/clientsdk/internal/callback"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
+	"github.com/rollcall/rollcall/internal/sdk/callback"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // ErrHealthTimeout is the cause of an UnwellError if Health did not return in time.

@@ -242,7 +242,7 @@ func TestInboxAcknowledgesWithTheNextEpoch(t *testing.T) {
 			return backoff.Wait(ctx, 2*time.Second)
 		})
 		pass(time.Second)
-		b.with(func(c *cluster) { c.end(c.leases["web-1"], Expired) })
+		b.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseExpired) })
 		pass(time.Minute)
 		b.wantStates(t, map[string]int{"acked": 2})
 		acks := posted[wire.Ack](t, b, "/ack")
@@ -411,7 +411,7 @@ func TestInboxEndsWithADefiniteRefusal(t *testing.T) {
 		if err := b.client.Inbox(t.Context(), l, InboxConfig{}, nil); !IsDenied(err) {
 			t.Errorf("ended with %v", err)
 		}
-		if err := b.client.Inbox(t.Context(), l, InboxConfig{Batch: 1001}, nil); !IsInvalid(err) {
+		if err := b.client.Inbox(t.Context(), l, InboxConfig{Batch: 1001}, nil); !errors.Is(err, wire.CodeInvalidRequest) {
 			t.Errorf("too large a batch: %v", err)
 		}
 	})

@@ -284,7 +284,7 @@ func TestUnsentNackHoldsBackAfterAReclaim(t *testing.T) {
 		// The eviction comes after the handler has returned, because an inbox ignores an error after its end.
 		pass(time.Second)
 		o.wantCalls(t, 1)
-		o.with(func(c *cluster) { c.end(c.leases["web-1"], Evicted) })
+		o.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseEvicted) })
 		o.all(func(n *modelNode) { n.noLeader = false })
 
 		pass(2 * meteredTTL)

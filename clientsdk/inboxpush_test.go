@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 func TestPushedMessagesAreNotAskedFor(t *testing.T) {
@@ -100,7 +100,7 @@ func TestAnInboxOutlivesItsSession(t *testing.T) {
 			case 10:
 				s.last().out <- map[string]string{"op": wire.OpDraining}
 			case 15:
-				b.with(func(c *cluster) { c.end(c.leases["web-1"], Expired) })
+				b.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseExpired) })
 			}
 			pass(time.Second)
 			if n := len(got.all()); n != 2*(i+1) {
@@ -198,7 +198,7 @@ func TestInboxUnderFaults(t *testing.T) {
 				case 6:
 					b.with(func(c *cluster) {
 						if c.leases["web-1"].live {
-							c.end(c.leases["web-1"], Expired)
+							c.end(c.leases["web-1"], wire.CauseExpired)
 						}
 					})
 				}

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/callback"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/lib/transfer"
+	"github.com/rollcall/rollcall/internal/sdk/callback"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // This file has the reader of an inbox, which fetches messages and passes them to the workers.
@@ -67,7 +67,7 @@ func (b *inbox) readMessages(ctx context.Context) error {
 		r.epoch = b.lease.Epoch()
 		began := time.Now()
 		page, err := b.nextPage(ctx, &r)
-		r.asked = RetryAfter(err)
+		r.asked = transport.RetryAfter(err)
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -165,7 +165,7 @@ func (b *inbox) requestPage(ctx context.Context, query MessagesQuery) (*wire.Mes
 		b.read = transport.ReadTime{Earliest: asked, Latest: asked.Add(bulk.Responded.Sub(asked.At))}
 		b.pager.Record(bulk, asked.At, len(page.Messages), min(pageTime, b.lease.TTL()/8))
 	}
-	if IsTooStale(err) {
+	if errors.Is(err, wire.CodeTooStale) {
 		b.checkRevision(ctx, revision)
 	}
 	return page, err

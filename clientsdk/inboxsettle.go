@@ -2,12 +2,13 @@ package clientsdk
 
 import (
 	"context"
+	"errors"
 	"math"
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // This file has the part of an inbox that sends acks and nacks.
@@ -158,12 +159,12 @@ func (b *inbox) retrySettling(ctx context.Context, some []handledMessage, settle
 		switch {
 		case err == nil:
 			return revision, nil
-		case CodeOf(err) == wire.CodeMessageNotFound:
+		case errors.Is(err, wire.CodeMessageNotFound):
 			return 0, nil // the messages have ended, and the cluster has forgotten them
 		case lostBy(err, b.id, epoch) != nil:
 			refused = epoch
 		case b.client.transport.AwaitsToken(err):
-		case transport.IsDefinite(err) && CodeOf(err) != "": // an error without a code may come from a proxy
+		case transport.IsDefinite(err) && transport.CodeOf(err) != "": // an error without a code may come from a proxy
 			if refusals++; refusals == refusalTries {
 				return 0, err
 			}

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/callback"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/sdk/callback"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // This file has the workers of an inbox, which call the handler.
@@ -59,7 +59,7 @@ func (b *inbox) isPending(ctx context.Context, message string) bool {
 		case err == nil:
 			return status.State == "pending"
 		case transport.IsDefinite(err): // a proxy that hides the route must not cost messages
-			return CodeOf(err) != wire.CodeMessageNotFound
+			return !errors.Is(err, wire.CodeMessageNotFound)
 		default:
 			_ = b.client.transport.Retry.Wait(ctx, n+1, err) // the loop checks ctx
 		}

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
-	"github.com/rollcall/rollcall/clientsdk/internal/callback"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/callback"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // keeper keeps one lease alive. It has a goroutine while it registers the lease, checks its health or
@@ -166,7 +166,7 @@ func (k *keeper) giveBackUnanswered(err error) {
 // again, it waits until that may begin, and returns nil.
 func (k *keeper) recordLoss(ctx context.Context, gone *LostError) error {
 	reg := k.lease.currentRegistration()
-	gone.lapsed = gone.Cause == Left && k.client.config.Ticket != nil
+	gone.lapsed = gone.cause == wire.CauseLeft && k.client.config.Ticket != nil
 	gone.Final = reg.SingleEpoch || reg.Key != "" || !gone.mayReclaim() && !reg.Reclaim || gone.Certificate != nil && gone.Certificate.WithParent
 	k.lease.markEnded(gone)
 	k.watchEpochEnd(0)
@@ -320,7 +320,7 @@ func (k *keeper) acquireLease(ctx context.Context) error {
 		}
 		if ctx.Err() != nil {
 			if s := k.lease.Status(); s.Err == nil { // ctx ended before the first try could fail
-				k.setState(s.State, &NoAnswerError{Endpoint: endpoint.Host, Err: context.Cause(ctx)})
+				k.setState(s.State, &transport.NoAnswerError{Endpoint: endpoint.Host, Err: context.Cause(ctx)})
 			}
 			return context.Cause(ctx)
 		}
@@ -328,7 +328,7 @@ func (k *keeper) acquireLease(ctx context.Context) error {
 			asked = time.Until(k.lease.lock.deadline) + time.Minute // the caller ends the lease at its deadline
 			continue
 		}
-		if asked = RetryAfter(err); k.client.transport.Credentials.WasReplaced(token, err) {
+		if asked = transport.RetryAfter(err); k.client.transport.Credentials.WasReplaced(token, err) {
 			continue
 		}
 		again, err := k.handleRefusal(ctx, err)
@@ -459,9 +459,9 @@ func (k *keeper) handleRefusal(ctx context.Context, err error) (again bool, _ er
 	case gone != nil:
 		k.dropRequest()
 		return false, gone
-	case IsTaken(err) && k.onlyIfFree:
+	case errors.Is(err, wire.CodeIDTaken) && k.onlyIfFree:
 		return true, k.Wait(ctx, &k.request.Operation, k.pace.standByPause(1))
-	case IsTaken(err) && k.wasGranted:
+	case errors.Is(err, wire.CodeIDTaken) && k.wasGranted:
 		return false, k.lossToHolder(err)
 	case !k.wasGranted && transport.IsDefinite(err):
 		return false, err
@@ -470,7 +470,7 @@ func (k *keeper) handleRefusal(ctx context.Context, err error) (again bool, _ er
 		k.client.transport.ReportRefusal("register", err)
 	}
 	status := k.lease.Status()
-	if k.lease.lock.name != "" && IsUnreachable(err) && IsNoLeader(status.Err) {
+	if k.lease.lock.name != "" && transport.IsUnreachable(err) && IsNoLeader(status.Err) {
 		err = status.Err // the surviving node's diagnosis says more than the silence of a lost one
 	}
 	k.setState(status.State, err)
@@ -480,7 +480,7 @@ func (k *keeper) handleRefusal(ctx context.Context, err error) (again bool, _ er
 // lossToHolder returns the loss of an exclusive lease that has ended, if another process
 // took the id before the lease could be registered again.
 func (k *keeper) lossToHolder(err error) error {
-	gone := &LostError{ID: k.lease.ID(), Epoch: k.lease.currentHold().epoch, Cause: Replaced}
+	gone := &LostError{ID: k.lease.ID(), Epoch: k.lease.currentHold().epoch, cause: wire.CauseReplaced}
 	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Holder != nil {
 		gone.CurrentEpoch = p.Holder.Epoch
 	}

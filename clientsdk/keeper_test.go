@@ -91,7 +91,7 @@ func TestEachEpochHasItsKey(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		b.register(t, nil)
 		for range 5 {
-			b.with(func(c *cluster) { c.end(c.leases["web-1"], Expired) })
+			b.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseExpired) })
 			pass(testTTL)
 		}
 		seen := map[string]bool{}
@@ -111,7 +111,7 @@ func TestIDMadeByTheClusterIsKept(t *testing.T) {
 		if id == "" {
 			t.Fatal("no id")
 		}
-		b.with(func(c *cluster) { c.end(c.leases[id], Expired) })
+		b.with(func(c *cluster) { c.end(c.leases[id], wire.CauseExpired) })
 		pass(testTTL)
 		if l.ID() != id || !l.Valid() || b.lease(id).epoch != l.Epoch() {
 			t.Errorf("id %q after %q, valid %v", l.ID(), id, l.Valid())
@@ -123,7 +123,7 @@ func TestExclusiveIsLostToWhoeverWasFaster(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		l := b.register(t, func(r *Registration) { r.Exclusive = true })
 		other := b.dial(t, endpoints...)
-		if _, err := other.Register(t.Context(), Registration{ID: "web-1", Exclusive: true}); !IsTaken(err) {
+		if _, err := other.Register(t.Context(), Registration{ID: "web-1", Exclusive: true}); !errors.Is(err, wire.CodeIDTaken) {
 			t.Fatalf("two hold the lock: %v", err)
 		}
 		b.suspend(time.Hour) // the lease expires in the meantime
@@ -133,7 +133,7 @@ func TestExclusiveIsLostToWhoeverWasFaster(t *testing.T) {
 		}
 		pass(testTTL)
 		gone, ok := errors.AsType[*LostError](l.Err())
-		if !ok || gone.Cause != Replaced || gone.CurrentEpoch != second.Epoch() {
+		if !ok || gone.cause != wire.CauseReplaced || gone.CurrentEpoch != second.Epoch() {
 			t.Errorf("the first holder ended with %v, want replaced by %d", l.Err(), second.Epoch())
 		}
 		if !second.Valid() {
@@ -151,7 +151,7 @@ func TestExclusiveIsLostBetweenItsEpochs(t *testing.T) {
 		})
 		pass(testTTL / 2)
 		gone, ok := errors.AsType[*LostError](l.Err())
-		if !ok || gone.Cause != Replaced || gone.CurrentEpoch != 999 || !gone.Final {
+		if !ok || gone.cause != wire.CauseReplaced || gone.CurrentEpoch != 999 || !gone.Final {
 			t.Errorf("ended with %v, want replaced by 999", l.Err())
 		}
 	})
@@ -199,7 +199,7 @@ func TestReclaimBacksOffLongerEachTime(t *testing.T) {
 		for time.Since(began) < 4*time.Hour { // an operator who evicts the lease again and again
 			b.with(func(c *cluster) {
 				if l := c.leases["web-1"]; l.live {
-					c.end(l, Evicted)
+					c.end(l, wire.CauseEvicted)
 				}
 			})
 			pass(time.Second)
@@ -221,7 +221,7 @@ func TestReclaimForgivesAfterALongHold(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		l := b.register(t, func(r *Registration) { r.Reclaim = true })
 		evict := func() {
-			b.with(func(c *cluster) { c.end(c.leases["web-1"], Evicted) })
+			b.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseEvicted) })
 			pass(testTTL / 2)
 		}
 		for range 4 {
@@ -249,7 +249,7 @@ func TestDrainSurvivesANewGrant(t *testing.T) {
 		if _, err := l.Update(t.Context(), wire.Patch{Tags: &[]string{"v3"}}); err != nil {
 			t.Fatal(err)
 		}
-		b.with(func(c *cluster) { c.end(c.leases["web-1"], Expired) })
+		b.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseExpired) })
 		pass(testTTL)
 		got := b.lease("web-1")
 		if !got.live || got.state != "draining" || len(got.reg.Tags) != 1 || got.reg.Tags[0] != "v3" {
@@ -272,8 +272,8 @@ func TestAChangeThatMeetsTheEndTellsOfIt(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		lost := new(journal[*LostError])
 		l := b.register(t, func(r *Registration) { r.TTL, r.OnLost = 24*time.Hour, lost.add })
-		b.with(func(c *cluster) { c.end(c.leases["web-1"], Evicted) })
-		if _, err := l.Drain(t.Context()); !IsEnded(err) {
+		b.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseEvicted) })
+		if _, err := l.Drain(t.Context()); !errors.Is(err, wire.CodeLeaseEnded) {
 			t.Errorf("got %v", err)
 		}
 		synctest.Wait()
@@ -290,7 +290,7 @@ func TestDrainSurvivesANewGrantOverASlowLine(t *testing.T) {
 			t.Fatal(err)
 		}
 		b.all(func(n *modelNode) { n.delay, n.lag = testTTL/8, testTTL/8 })
-		b.with(func(c *cluster) { c.end(c.leases["web-1"], Expired) })
+		b.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseExpired) })
 		pass(3 * testTTL)
 		if got := b.lease("web-1"); !got.live || got.state != "draining" || !l.Valid() {
 			t.Errorf("the new grant is %+v", got)
@@ -313,7 +313,7 @@ func TestPanicsInCallbacksAreContained(t *testing.T) {
 			r.OnLost = func(*LostError) { called.add("lost"); panic("in OnLost") }
 			r.OnQuality = func(Quality) { called.add("quality"); panic("in OnQuality") }
 		})
-		b.with(func(c *cluster) { c.end(c.leases["web-1"], Expired) })
+		b.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseExpired) })
 		pass(testTTL)
 		b.all(func(n *modelNode) { n.down = true })
 		pass(time.Minute)
@@ -362,7 +362,7 @@ func TestSlowCallbackDoesNotCostTheLease(t *testing.T) {
 			r.OnLost = heard.add
 		})
 		for range callbackBuffer { // each makes three calls, so that most of them are dropped
-			b.with(func(c *cluster) { c.end(c.leases["web-1"], Expired) })
+			b.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseExpired) })
 			pass(testTTL)
 		}
 		if !l.Valid() || len(heard.all()) != 0 {
@@ -382,7 +382,7 @@ func TestALeaseEndsWithAContextThatNamesTheLossOfAnother(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		l := orPanic(b.client.Register(ctx, Registration{ID: "web-1", TTL: testTTL}))
 
-		other := &LostError{ID: "other", Cause: Expired}
+		other := &LostError{ID: "other", cause: wire.CauseExpired}
 		cancel(other)
 		if <-l.Done(); !errors.Is(l.Err(), other) {
 			t.Errorf("got %v", l.Err())
@@ -394,7 +394,7 @@ func TestStatesKeepsTheNewest(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		l := b.register(t, nil)
 		for range 3 * notify.BacklogSize {
-			b.with(func(c *cluster) { c.end(c.leases["web-1"], Expired) })
+			b.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseExpired) })
 			pass(testTTL)
 		}
 		if _, err := l.Leave(t.Context()); err != nil {
@@ -440,7 +440,7 @@ func TestLeaveFromACallback(t *testing.T) {
 				left <- err
 			}
 		})
-		b.with(func(c *cluster) { c.end(c.leases["web-1"], Expired) })
+		b.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseExpired) })
 		if err := <-left; err != nil {
 			t.Errorf("leave: %v", err)
 		}

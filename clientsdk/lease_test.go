@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/bootclock"
 )
 
 func TestValidEndsExactlyAtTheDeadline(t *testing.T) {
@@ -152,7 +152,7 @@ func TestSuspendEndsValidAtOnce(t *testing.T) {
 		if !l.Valid() || l.Epoch() <= first {
 			t.Errorf("half a T after waking: epoch %d after %d, valid %v", l.Epoch(), first, l.Valid())
 		}
-		if got := lost.all(); len(got) != 1 || got[0].Cause != Expired {
+		if got := lost.all(); len(got) != 1 || got[0].cause != wire.CauseExpired {
 			t.Errorf("reported %v", got)
 		}
 	})

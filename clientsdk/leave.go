@@ -3,15 +3,16 @@ package clientsdk
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/callback"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/callback"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // closeGrace is how long Close waits for leases that are still being given back.
@@ -96,7 +97,7 @@ func (c *Client) giveBack(ctx context.Context, h unreleased) (*wire.Certificate,
 			return gone.Certificate, nil
 		case err == nil:
 			h.id, h.epoch = grant.ID, grant.Epoch
-		case !IsTaken(err): // another process holds the id, so there is no grant to give back
+		case !errors.Is(err, wire.CodeIDTaken): // another process holds the id, so there is no grant to give back
 			return nil, err
 		}
 	}
@@ -133,13 +134,13 @@ func (c *Client) findGrant(ctx context.Context, h unreleased) (*wire.Grant, erro
 		// A grant that this request makes must last until its release, also on a cluster that is
 		// busy after an outage. If the release fails, it should end soon.
 		grant, err := callJSON[wire.Grant](ctx, c, k, wire.Registration{TTLMS: min(h.ttl, wire.DefaultTTL).Milliseconds()})
-		if IsInvalid(err) { // min-ttl or max-ttl rules it out; the node's default is always valid
+		if errors.Is(err, wire.CodeInvalidRequest) { // min-ttl or max-ttl rules it out; the node's default is always valid
 			return callJSON[wire.Grant](ctx, c, k, wire.Registration{})
 		}
 		return grant, err
 	}
 	grant, err := ask()
-	if !IsTaken(err) {
+	if !errors.Is(err, wire.CodeIDTaken) {
 		return grant, err
 	}
 	ended := make(chan struct{})
@@ -178,7 +179,7 @@ func currentPanic() string { return callback.CurrentPanic(callsHandlers) }
 func callsHandlers(function string) bool {
 	return strings.HasSuffix(function, ".ServeHTTP") ||
 		strings.HasPrefix(function, "google.golang.org/grpc.(*Server).") ||
-		strings.Contains(function, "/clientsdk/internal/callback.")
+		strings.Contains(function, "/internal/sdk/callback.")
 }
 
 // panicSince is currentPanic for a lease, given the result of currentPanic at its registration. A
@@ -350,7 +351,7 @@ func (c *Client) releasePending(endpoints *transport.Rotation) {
 
 		failed, err := c.tryReleases(ctx, batch, max(ttl/3, time.Second))
 		progress := len(failed) < len(batch)
-		if progress || CodeOf(err) != "" && !IsNoLeader(err) { // a refusal concerns only this client
+		if progress || transport.CodeOf(err) != "" && !IsNoLeader(err) { // a refusal concerns only this client
 			turns.endOutage()
 		}
 		if closed && !progress {
@@ -370,7 +371,7 @@ func (c *Client) releasePending(endpoints *transport.Rotation) {
 		}
 		failures++
 		pause := min(giveBackRetry.PauseBefore(failures), ttl/8)
-		backoff.Sleep(c.base, max(pause, min(RetryAfter(err), ttl/4)))
+		backoff.Sleep(c.base, max(pause, min(transport.RetryAfter(err), ttl/4)))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -19,7 +20,7 @@ func TestLeaveEndsTheLeaseNow(t *testing.T) {
 		l := b.register(t, nil)
 		epoch := l.Epoch()
 		cert, err := l.Leave(t.Context())
-		if err != nil || cert == nil || cert.Epoch != epoch || cert.Cause != string(Left) {
+		if err != nil || cert == nil || cert.Epoch != epoch || cert.Cause != wire.CauseLeft {
 			t.Fatalf("certificate %+v, error %v", cert, err)
 		}
 		if b.lease("web-1").live || l.Valid() || l.Epoch() != 0 || !done(l) || !errors.Is(l.Err(), ErrLeft) {
@@ -48,12 +49,12 @@ func TestLeaveAfterTheContextEnded(t *testing.T) {
 }
 
 func TestLeaveOfWhatIsGone(t *testing.T) {
-	for _, cause := range []Cause{Expired, Evicted, Replaced} {
+	for _, cause := range []string{wire.CauseExpired, wire.CauseEvicted, wire.CauseReplaced} {
 		bubble(t, func(t *testing.T, b *bench) {
 			l := b.register(t, nil)
 			b.with(func(c *cluster) { c.end(c.leases["web-1"], cause) })
 			cert, err := l.Leave(t.Context())
-			if err != nil || cert == nil || cert.Cause != string(cause) {
+			if err != nil || cert == nil || cert.Cause != cause {
 				t.Errorf("%s: certificate %+v, error %v", cause, cert, err)
 			}
 		})
@@ -72,7 +73,7 @@ func TestLeaveIsTriedAgain(t *testing.T) {
 		}
 		b.all(func(n *modelNode) { *n = modelNode{lose: 1} })
 		b.node("n3", func(n *modelNode) { n.lose = 0 })
-		if cert, err := l.Leave(t.Context()); err != nil || cert == nil || cert.Cause != string(Left) {
+		if cert, err := l.Leave(t.Context()); err != nil || cert == nil || cert.Cause != wire.CauseLeft {
 			t.Errorf("lost answers: %+v, %v", cert, err)
 		}
 	})
@@ -91,7 +92,7 @@ func TestLeaveBeforeTheGrant(t *testing.T) {
 		b.all(func(n *modelNode) { n.silent = true })
 		l := b.client.Start(t.Context(), Registration{ID: "web-1"})
 		pass(time.Minute)
-		if cert, err := l.Leave(t.Context()); cert != nil || !IsUnreachable(err) || !errors.Is(l.Err(), ErrLeft) {
+		if cert, err := l.Leave(t.Context()); cert != nil || !transport.IsUnreachable(err) || !errors.Is(l.Err(), ErrLeft) {
 			t.Errorf("whether it was granted is not known: %v, %v, ended with %v", cert, err, l.Err())
 		}
 	})
@@ -109,7 +110,7 @@ var stages = map[string]func(b *bench, l *Lease){
 	},
 	"reclaiming": func(b *bench, l *Lease) {
 		pass(time.Second)
-		b.with(func(c *cluster) { c.end(c.leases["web-1"], Evicted) })
+		b.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseEvicted) })
 		pass(9 * time.Hour) // until the next heartbeat learns of the eviction
 		b.all(func(n *modelNode) { n.down = true })
 		pass(30 * time.Hour) // until the client may ask for the id again

@@ -14,11 +14,11 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
-	"github.com/rollcall/rollcall/clientsdk/internal/callback"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
+	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/callback"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 var (
@@ -192,7 +192,7 @@ func (l *Lock) TTL() time.Duration { return l.lease.TTL() }
 // renewal is acknowledged. On Linux, the time in which the machine sleeps counts too.
 func (l *Lock) Remaining() time.Duration {
 	h := l.lease.currentHold()
-	if h.lost != nil && (h.lost.Cause == Evicted || h.lost.Cause == Replaced) && !l.released.Load() {
+	if h.lost != nil && (h.lost.cause == wire.CauseEvicted || h.lost.cause == wire.CauseReplaced) && !l.released.Load() {
 		h.ended = false // the cluster blocks the slot
 	}
 	return h.remaining(l.lease.client.clock)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 func TestSendArrivesOnceWhateverAnswerIsLost(t *testing.T) {
@@ -25,7 +26,7 @@ func TestSendArrivesOnceWhateverAnswerIsLost(t *testing.T) {
 		}
 		b.all(func(n *modelNode) { n.lose = 9 })
 		m := Message{ID: newUUID(), Body: "again"}
-		if _, err := b.client.Send(t.Context(), "web-1", m); !IsUnreachable(err) {
+		if _, err := b.client.Send(t.Context(), "web-1", m); !transport.IsUnreachable(err) {
 			t.Errorf("got %v", err)
 		}
 		b.all(func(n *modelNode) { n.lose = 0 })
@@ -62,7 +63,7 @@ func TestTriesOfASendShareTheTTL(t *testing.T) {
 		}
 		defer c.Close()
 		b.node("n1", func(n *modelNode) { n.silent = true })
-		if _, err := c.Send(t.Context(), "web-1", Message{Body: 1, TTL: 20 * time.Second}); !IsUnreachable(err) {
+		if _, err := c.Send(t.Context(), "web-1", Message{Body: 1, TTL: 20 * time.Second}); !transport.IsUnreachable(err) {
 			t.Errorf("got %v", err)
 		}
 		last := 20_001
@@ -73,7 +74,7 @@ func TestTriesOfASendShareTheTTL(t *testing.T) {
 			}
 			last = int(m.TTLMS)
 		}
-		if _, err := c.Send(t.Context(), "web-1", Message{Body: 1, TTL: 2 * time.Second}); !errors.Is(err, ErrMessageExpired) || !IsUnreachable(err) {
+		if _, err := c.Send(t.Context(), "web-1", Message{Body: 1, TTL: 2 * time.Second}); !errors.Is(err, ErrMessageExpired) || !transport.IsUnreachable(err) {
 			t.Errorf("got %v", err)
 		}
 		if n := len(posted[wire.NewMessage](t, b, "/messages")) - len(sent); n != 1 || len(sent) != 3 {
@@ -105,7 +106,7 @@ func TestMessagesAreSpelledAsInTheContract(t *testing.T) {
 
 func TestMessagesThatCannotBeSent(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
-		if _, err := b.client.Send(t.Context(), "a", Message{Body: 1, Binary: []byte{1}}); !IsInvalid(err) {
+		if _, err := b.client.Send(t.Context(), "a", Message{Body: 1, Binary: []byte{1}}); !errors.Is(err, wire.CodeInvalidRequest) {
 			t.Errorf("a body and bytes: %v", err)
 		}
 		if _, err := b.client.Send(t.Context(), "a", Message{Body: func() {}}); err == nil {
@@ -117,12 +118,12 @@ func TestMessagesThatCannotBeSent(t *testing.T) {
 			"mailbox": second(b.client.Mailbox(t.Context(), "")), "state": second(b.client.MessageState(t.Context(), "a", "")),
 			"requeue": second(b.client.Requeue(t.Context(), "a", "")),
 		} {
-			if !IsInvalid(err) {
+			if !errors.Is(err, wire.CodeInvalidRequest) {
 				t.Errorf("%s of nobody: %v", name, err)
 			}
 		}
 		for _, err := range b.client.DeadLetters(t.Context(), "") {
-			if !IsInvalid(err) {
+			if !errors.Is(err, wire.CodeInvalidRequest) {
 				t.Errorf("dead letters of nobody: %v", err)
 			}
 		}
@@ -174,7 +175,7 @@ func TestMailByHand(t *testing.T) {
 		if state, err := c.MessageState(ctx, "web-1", ids[0]); err != nil || state.State != "acked" {
 			t.Errorf("%+v, %v", state, err)
 		}
-		if _, err := c.MessageState(ctx, "web-1", newUUID()); !IsNotFound(err) {
+		if _, err := c.MessageState(ctx, "web-1", newUUID()); !transport.IsNotFound(err) {
 			t.Errorf("got %v", err)
 		}
 	})

@@ -21,7 +21,7 @@ import (
 
 	"github.com/gorilla/websocket"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -92,7 +92,7 @@ func TestConnectionsAreUsedAgain(t *testing.T) {
 		}
 		for range 50 {
 			_, _ = c.Lease(t.Context(), "x")
-			if _, err := c.Lease(t.Context(), "y"); !IsNotFound(err) {
+			if _, err := c.Lease(t.Context(), "y"); !transport.IsNotFound(err) {
 				t.Fatal(err)
 			}
 		}
@@ -112,7 +112,7 @@ func TestAnswersAreBounded(t *testing.T) {
 		}
 	})
 	c := dialReal(t, Config{Endpoints: []string{s.URL}, MaxAnswer: 1 << 20, Retry: Retry{Tries: 1}})
-	if raw, _, err := c.Do(t.Context(), "GET", "/v1/alive", nil, nil, nil); !errors.Is(err, ErrAnswerTooLarge) || len(raw) > 1<<20+1 {
+	if raw, _, err := c.Do(t.Context(), "GET", "/v1/alive", nil, nil, nil); !errors.Is(err, transport.ErrTooLarge) || len(raw) > 1<<20+1 {
 		t.Errorf("%d bytes, %v", len(raw), err)
 	}
 }
@@ -125,7 +125,7 @@ func TestRedirectsAreNotFollowed(t *testing.T) {
 	})
 	c := dialReal(t, Config{Endpoints: []string{s.URL}, Token: "rc_secret"})
 	_, err := c.Cluster(t.Context())
-	if status, ok := errors.AsType[*StatusError](err); !ok || status.Status != 307 || elsewhere.Load() != 0 {
+	if status, ok := errors.AsType[*transport.StatusError](err); !ok || status.Status != 307 || elsewhere.Load() != 0 {
 		t.Errorf("%v, %d requests elsewhere", err, elsewhere.Load())
 	}
 }
@@ -134,7 +134,7 @@ func TestTryHasItsTime(t *testing.T) {
 	s := serve(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	c := dialReal(t, Config{Endpoints: []string{s.URL}, RequestTimeout: 20 * time.Millisecond, Retry: Retry{Base: time.Millisecond}})
 	_, err := c.Cluster(t.Context())
-	if !IsUnreachable(err) || !errors.Is(err, context.DeadlineExceeded) {
+	if !transport.IsUnreachable(err) || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v", err)
 	}
 	if q := c.Quality(); q.Samples != 3 || q.Consecutive != 3 || q.Level != Warning {
@@ -165,7 +165,7 @@ func TestCertificatesOfTheNodes(t *testing.T) {
 func TestRefusedConnectionHadNoEffect(t *testing.T) {
 	c := dialReal(t, Config{Endpoints: []string{nobody}, Retry: Retry{Tries: 1}})
 	// CreateToken warns if its request may have taken effect.
-	if _, err := c.CreateToken(t.Context(), wire.NewToken{}); !IsUnreachable(err) || strings.Contains(err.Error(), "may have been created") || !IsRetryable(err) {
+	if _, err := c.CreateToken(t.Context(), wire.NewToken{}); !transport.IsUnreachable(err) || strings.Contains(err.Error(), "may have been created") || !IsRetryable(err) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rollcall/rollcall/clientsdk/internal/callback"
+	"github.com/rollcall/rollcall/internal/sdk/callback"
 )
 
 func TestPanicsOfHandlersDoNotCount(t *testing.T) {

@@ -1,6 +1,7 @@
 package clientsdk
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"slices"
@@ -50,7 +51,7 @@ func TestPingSendsOnlyWhatIsSet(t *testing.T) {
 			t.Error("the response was not returned")
 		}
 	}
-	if _, err := c.Ping(t.Context(), "", PingOptions{}); !IsInvalid(err) {
+	if _, err := c.Ping(t.Context(), "", PingOptions{}); !errors.Is(err, wire.CodeInvalidRequest) {
 		t.Errorf("without an id: %v", err)
 	}
 	const post = "POST /v1/leases/job/ping?"

@@ -10,8 +10,8 @@ import (
 	"net/url"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
+	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 var errNoOwner = invalidField("owner", "no owner is named")

@@ -79,12 +79,12 @@ func TestViewsFailOnANodeThatIgnoresThem(t *testing.T) {
 func TestEmptyListsDoNotSelectEverybody(t *testing.T) {
 	c := new(scriptedWatch).dial(t)
 	for _, err := range c.Watch(t.Context(), WatchQuery{Owners: []string{}}) {
-		if !IsInvalid(err) {
+		if !errors.Is(err, wire.CodeInvalidRequest) {
 			t.Errorf("Watch: %v", err)
 		}
 	}
 	for _, err := range c.Follow(t.Context()) {
-		if !IsInvalid(err) {
+		if !errors.Is(err, wire.CodeInvalidRequest) {
 			t.Errorf("Follow: %v", err)
 		}
 	}

@@ -152,7 +152,7 @@ func TestARefusedCallTakesTheNewTokenAtOnce(t *testing.T) {
 func TestASessionMovesToTheNewToken(t *testing.T) {
 	inSession(t, func(t *testing.T, b *bench, _ *sessions) {
 		file := newFile(t, "old")
-		b.client.transport.Credentials = &orPanic(Config{TokenFile: file}.Credentials()).source
+		b.client.transport.Credentials = orPanic(loadCredentials(Config{TokenFile: file}))
 		l := b.register(t, nil)
 		epoch, first := l.Epoch(), b.client.transport.CurrentLink()
 		rewriteFile(t, file, "new")

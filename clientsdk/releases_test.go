@@ -9,6 +9,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
 )
 
 // outage makes all nodes fail while during runs. As in a real cluster, the leases do not age
@@ -28,11 +30,11 @@ func (b *bench) outage(fault modelNode, during func()) {
 }
 
 // countEnds returns how many leases have ended with that cause.
-func (b *bench) countEnds(cause Cause) (n int) {
+func (b *bench) countEnds(cause string) (n int) {
 	b.with(func(c *cluster) {
 		c.bury()
 		for _, end := range c.ended {
-			if end.Cause == string(cause) {
+			if end.Cause == cause {
 				n++
 			}
 		}
@@ -78,7 +80,7 @@ func TestReleasesOutlastAnOutage(t *testing.T) {
 				}
 
 				pass(test.ttl)
-				if n := b.countEnds(Left); n != leases {
+				if n := b.countEnds(wire.CauseLeft); n != leases {
 					t.Errorf("%d of %d leases have left", n, leases)
 				}
 			})
@@ -97,7 +99,7 @@ func TestReleasesAvoidANodeThatStaysFrozen(t *testing.T) {
 			b.with(func(c *cluster) { c.nodes[slices.Sorted(maps.Keys(c.nodes))[frozen]].silent = true })
 
 			pass(testTTL)
-			if n := b.countEnds(Left); n != frozen+1 {
+			if n := b.countEnds(wire.CauseLeft); n != frozen+1 {
 				t.Fatalf("with node %d frozen, the lease has not left", frozen)
 			}
 			b.all(func(n *modelNode) { n.silent = false })
@@ -164,7 +166,7 @@ func TestCloseSendsThePendingReleases(t *testing.T) {
 
 			began := time.Now()
 			_ = b.client.Close()
-			if took, left := time.Since(began), b.countEnds(Left); took > closeGrace || back && left != leases {
+			if took, left := time.Since(began), b.countEnds(wire.CauseLeft); took > closeGrace || back && left != leases {
 				t.Errorf("the cluster is back: %t; Close took %v, and %d leases have left", back, took, left)
 			}
 		})

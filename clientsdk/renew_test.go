@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -72,7 +73,7 @@ func TestRegisterReturnsDefiniteRefusals(t *testing.T) {
 			b.all(func(n *modelNode) { n.script = []answer{problem(a.status, a.code)} })
 			start := time.Now()
 			l, err := b.client.Register(t.Context(), Registration{ID: "web-1"})
-			if CodeOf(err) != a.code || l != nil {
+			if transport.CodeOf(err) != a.code || l != nil {
 				t.Errorf("%d %s: got lease %v, error %v", a.status, a.code, l, err)
 			}
 			if time.Since(start) != 0 {
@@ -86,7 +87,7 @@ func TestRegisterReturnsWhatAProxyRefuses(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		b.all(func(n *modelNode) { n.script = []answer{{404, "<h1>nginx</h1>"}} })
 		_, err := b.client.Register(t.Context(), Registration{ID: "web-1"})
-		if s, ok := errors.AsType[*StatusError](err); !ok || s.Status != 404 {
+		if s, ok := errors.AsType[*transport.StatusError](err); !ok || s.Status != 404 {
 			t.Errorf("got %v, want the proxy's 404", err)
 		}
 	})
@@ -280,10 +281,10 @@ func TestHeartbeatFindsTheSeq(t *testing.T) {
 }
 
 func TestLossesThatAreMended(t *testing.T) {
-	cases := map[Cause]func(*cluster){
-		Expired: func(c *cluster) { c.end(c.leases["web-1"], Expired) },
-		Unknown: func(c *cluster) {
-			c.end(c.leases["web-1"], Expired)
+	cases := map[string]func(*cluster){
+		wire.CauseExpired: func(c *cluster) { c.end(c.leases["web-1"], wire.CauseExpired) },
+		causeUnknown: func(c *cluster) {
+			c.end(c.leases["web-1"], wire.CauseExpired)
 			clear(c.ended)
 		},
 	}
@@ -299,10 +300,10 @@ func TestLossesThatAreMended(t *testing.T) {
 				t.Errorf("%s: epoch %d after %d, valid %v", cause, l.Epoch(), first, l.Valid())
 			}
 			got := lost.all()
-			if len(got) != 1 || got[0].Cause != cause || got[0].Epoch != first || got[0].Final {
+			if len(got) != 1 || got[0].cause != cause || got[0].Epoch != first || got[0].Final {
 				t.Fatalf("%s: reported %v", cause, got)
 			}
-			if (got[0].Certificate != nil) != (cause == Expired) {
+			if (got[0].Certificate != nil) != (cause == wire.CauseExpired) {
 				t.Errorf("%s: certificate %v", cause, got[0].Certificate)
 			}
 			if !errors.Is(got[0], causeErrors[cause]) {
@@ -324,11 +325,11 @@ func statesOf(list []Status) []State {
 }
 
 func TestLossesThatEndIt(t *testing.T) {
-	cases := map[Cause]func(*cluster){
-		Evicted: func(c *cluster) { c.end(c.leases["web-1"], Evicted) },
-		Left:    func(c *cluster) { c.end(c.leases["web-1"], Left) },
-		Replaced: func(c *cluster) {
-			c.end(c.leases["web-1"], Replaced)
+	cases := map[string]func(*cluster){
+		wire.CauseEvicted: func(c *cluster) { c.end(c.leases["web-1"], wire.CauseEvicted) },
+		wire.CauseLeft:    func(c *cluster) { c.end(c.leases["web-1"], wire.CauseLeft) },
+		wire.CauseReplaced: func(c *cluster) {
+			c.end(c.leases["web-1"], wire.CauseReplaced)
 			c.revision++
 			c.leases["web-1"] = &modelLease{id: "web-1", epoch: c.revision, live: true, deadline: c.now().Add(time.Hour)}
 		},
@@ -340,7 +341,7 @@ func TestLossesThatEndIt(t *testing.T) {
 			b.with(end)
 			pass(testTTL / 2)
 			gone, ok := errors.AsType[*LostError](l.Err())
-			if !done(l) || !ok || gone.Cause != cause || !gone.Final {
+			if !done(l) || !ok || gone.cause != cause || !gone.Final {
 				t.Fatalf("%s: done %v, error %v", cause, done(l), l.Err())
 			}
 			if l.Valid() || l.Epoch() != 0 || l.Status().State != Disconnected {
@@ -349,7 +350,7 @@ func TestLossesThatEndIt(t *testing.T) {
 			if len(lost.all()) != 1 {
 				t.Errorf("%s: reported %v", cause, lost.all())
 			}
-			if cause == Replaced && gone.CurrentEpoch == 0 {
+			if cause == wire.CauseReplaced && gone.CurrentEpoch == 0 {
 				t.Errorf("the new holder's epoch is missing: %v", gone)
 			}
 			b.forgetHits()
@@ -394,11 +395,11 @@ func TestRegisterTellsWhatItWaitsFor(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_, err := b.client.Register(ctx, Registration{ID: "web-1", OnState: states.add})
-		if !errors.Is(err, context.DeadlineExceeded) || !IsUnreachable(err) || !strings.Contains(err.Error(), "connection refused") {
+		if !errors.Is(err, context.DeadlineExceeded) || !transport.IsUnreachable(err) || !strings.Contains(err.Error(), "connection refused") {
 			t.Errorf("got %v", err)
 		}
 		synctest.Wait()
-		if got := states.all(); len(got) != 3 || got[1].State != Connecting || !IsUnreachable(got[1].Err) {
+		if got := states.all(); len(got) != 3 || got[1].State != Connecting || !transport.IsUnreachable(got[1].Err) {
 			t.Errorf("states %+v", got)
 		}
 		if n := strings.Count(lines.String(), "connection refused"); n != 1 {
@@ -462,7 +463,7 @@ func TestRegisterNamesTheNodeThatItWaitedFor(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second) // ctx ends before the first try has failed
 		defer cancel()
 		_, err := b.client.Register(ctx, Registration{ID: "web-1"})
-		if !errors.Is(err, context.DeadlineExceeded) || !IsUnreachable(err) || !strings.Contains(err.Error(), "no response from n2") {
+		if !errors.Is(err, context.DeadlineExceeded) || !transport.IsUnreachable(err) || !strings.Contains(err.Error(), "no response from n2") {
 			t.Errorf("got %v", err)
 		}
 	})

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/minheap"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 const (
@@ -307,7 +307,7 @@ func (s *leaseRenewal) prepare(k *transport.Call, first *beat) {
 // receive starts T again for the leases that were renewed. A response that comes after the last try
 // also makes a lease Connected, or has the next heartbeat find out whether its epoch has ended.
 func (s *leaseRenewal) receive(results []beat, reply transport.Reply, err error) {
-	if code := CodeOf(err); err == nil || code != "" {
+	if code := transport.CodeOf(err); err == nil || code != "" {
 		s.client.renewer.noLeader.Store(code == wire.CodeNoLeader)
 	}
 
@@ -390,7 +390,7 @@ func (b *beat) skipSeq(err error) bool {
 	switch p, _ := errors.AsType[*wire.Problem](err); {
 	case p != nil && p.CurrentSeq != nil:
 		b.Seq = *p.CurrentSeq
-	case CodeOf(err) != wire.CodeStaleSequence && !errors.Is(err, errSeqUsed):
+	case !errors.Is(err, wire.CodeStaleSequence) && !errors.Is(err, errSeqUsed):
 		return false
 	}
 	b.Seq++

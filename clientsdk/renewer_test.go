@@ -119,13 +119,13 @@ func TestAnEndedLeaseDoesNotAffectItsBatch(t *testing.T) {
 		var lost journal[*LostError]
 		leases := b.registerMany(t, 20, func(_ int, r *Registration) { r.OnLost = lost.add })
 		b.with(func(c *cluster) {
-			c.end(c.leases["l0"], Evicted)
+			c.end(c.leases["l0"], wire.CauseEvicted)
 			c.leases["l1"].seq = 1  // the next heartbeat is a duplicate
 			c.leases["l2"].seq = 40 // and this one is stale
 		})
 
 		b.wantValid(t, leases[1:], 2*testTTL)
-		if got := lost.all(); len(got) != 1 || got[0].ID != "l0" || got[0].Cause != Evicted {
+		if got := lost.all(); len(got) != 1 || got[0].ID != "l0" || got[0].cause != wire.CauseEvicted {
 			t.Errorf("lost: %v", got)
 		}
 		for _, h := range b.record(http.MethodPost) {

@@ -4,8 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // This file decides when a keeper sends its heartbeats and their further tries. "Renewals" in
@@ -59,9 +60,9 @@ func (k *keeper) nextAfter(ctx context.Context, err error, taken time.Duration) 
 // is cut to a third of what is left of T, so that waiting never costs the lease.
 func (k *keeper) pauseAskedBy(err error) time.Duration {
 	if left := k.lease.Remaining(); left > 0 {
-		return min(RetryAfter(err), left/3)
+		return min(transport.RetryAfter(err), left/3)
 	}
-	return RetryAfter(err)
+	return transport.RetryAfter(err)
 }
 
 // hasSlept reports whether the machine has slept since the last renewal.

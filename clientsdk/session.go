@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // quietCheckEvery is how often Sending looks for leases at most.
@@ -136,7 +136,7 @@ func (s *session) reportLost(p *wire.LostLease) {
 	case p.Certificate == nil:
 		k.lease.renewNow()
 	default:
-		k.lost.Store(&LostError{ID: p.ID, Epoch: p.Epoch, Cause: causeOf(p.Certificate), Certificate: p.Certificate})
+		k.lost.Store(&LostError{ID: p.ID, Epoch: p.Epoch, cause: causeOf(p.Certificate), Certificate: p.Certificate})
 		s.client.renewer.wake(k)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 func TestSessionCarriesWhatItCan(t *testing.T) {
@@ -33,7 +34,7 @@ func TestSessionCarriesWhatItCan(t *testing.T) {
 		if acked, err := b.client.Ack(ctx, "web-1", wire.Ack{Epoch: epoch, UpTo: 1}); err != nil || acked.Acked != 1 {
 			t.Errorf("%+v, %v", acked, err)
 		}
-		if cert, err := l.Leave(ctx); err != nil || cert.Cause != string(Left) {
+		if cert, err := l.Leave(ctx); err != nil || cert.Cause != wire.CauseLeft {
 			t.Errorf("%+v, %v", cert, err)
 		}
 		if n := b.overHTTP(); n != 0 {
@@ -72,10 +73,10 @@ func TestSessionRefusesAsHTTPDoes(t *testing.T) {
 		b.register(t, nil)
 		_, err := b.client.Grant(t.Context(), "web-1", wire.Registration{}, GrantOptions{Exclusive: true})
 		p, ok := errors.AsType[*wire.Problem](err)
-		if !IsTaken(err) || !ok || p.Holder.Epoch == 0 || p.Status != 412 {
+		if !errors.Is(err, wire.CodeIDTaken) || !ok || p.Holder.Epoch == 0 || p.Status != 412 {
 			t.Errorf("got %v", err)
 		}
-		if _, err := b.client.Heartbeat(t.Context(), "web-1", wire.Heartbeat{Epoch: 3, Seq: 1}); !IsSuperseded(err) {
+		if _, err := b.client.Heartbeat(t.Context(), "web-1", wire.Heartbeat{Epoch: 3, Seq: 1}); !errors.Is(err, wire.CodeSuperseded) {
 			t.Errorf("got %v", err)
 		}
 		if n := b.overHTTP(); n != 0 || s.dials != 1 {
@@ -242,7 +243,7 @@ func TestSessionLeavesAMinority(t *testing.T) {
 }
 
 func TestALossIsHeardAtOnce(t *testing.T) {
-	for cause, again := range map[Cause]bool{Expired: true, Evicted: false, Replaced: false, Left: false} {
+	for cause, again := range map[string]bool{wire.CauseExpired: true, wire.CauseEvicted: false, wire.CauseReplaced: false, wire.CauseLeft: false} {
 		inSession(t, func(t *testing.T, b *bench, s *sessions) {
 			told := new(journal[*LostError])
 			l := b.register(t, func(r *Registration) { r.OnLost = told.add })
@@ -250,7 +251,7 @@ func TestALossIsHeardAtOnce(t *testing.T) {
 			start := time.Now()
 			b.with(func(c *cluster) { c.end(c.leases["web-1"], cause) })
 			synctest.Wait()
-			if list := told.all(); len(list) != 1 || list[0].Cause != cause || list[0].Epoch != epoch || list[0].Certificate == nil || list[0].Final == again {
+			if list := told.all(); len(list) != 1 || list[0].cause != cause || list[0].Epoch != epoch || list[0].Certificate == nil || list[0].Final == again {
 				t.Errorf("%s: told %+v", cause, list)
 			}
 			if done(l) == again || again && (l.Epoch() == epoch || !l.Valid()) || time.Since(start) != 0 {
@@ -269,9 +270,9 @@ func TestALossIsHeardSoonAfterTheConnectionBroke(t *testing.T) {
 			pass(time.Minute)
 			_ = s.last().ws.NetConn().Close()
 			pass(wait)
-			b.with(func(c *cluster) { c.end(c.leases["web-1"], Evicted) })
+			b.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseEvicted) })
 			pass(2*time.Second - wait)
-			if list := told.all(); len(list) != 1 || list[0].Cause != Evicted {
+			if list := told.all(); len(list) != 1 || list[0].cause != wire.CauseEvicted {
 				t.Errorf("ended %v after the connection broke, and told %v", wait, list)
 			}
 		})
@@ -293,7 +294,7 @@ func TestALossWithoutACertificateIsAskedAbout(t *testing.T) {
 func TestALossOfAnotherEpochIsNone(t *testing.T) {
 	inSession(t, func(t *testing.T, b *bench, s *sessions) {
 		l := b.register(t, nil)
-		cert := &wire.Certificate{Cause: string(Evicted)}
+		cert := &wire.Certificate{Cause: wire.CauseEvicted}
 		s.last().out <- wire.LostLease{Op: wire.OpLost, ID: "web-1", Epoch: l.Epoch() + 1, Certificate: cert}
 		s.last().out <- []byte(`{"op":"lost","epoch":"nonsense"}`)
 		s.last().out <- []byte(`{"op":"something new"}`)
@@ -385,7 +386,7 @@ func TestGarbageEndsTheSession(t *testing.T) {
 		}()
 		synctest.Wait()
 		s.last().out <- []byte(`{"op":"error","rid":2}`)
-		if err := <-ended; !IsUnreachable(err) {
+		if err := <-ended; !transport.IsUnreachable(err) {
 			t.Errorf("an error that says nothing: %v", err)
 		}
 	})
@@ -406,7 +407,7 @@ func TestAnIndeterminateChangeIsNotRepeated(t *testing.T) {
 	inSession(t, func(t *testing.T, b *bench, s *sessions) {
 		l := b.register(t, nil)
 		s.with(func() { s.deaf = true })
-		if _, err := l.Update(t.Context(), wire.Patch{Tags: &[]string{"v2"}}); !IsUnreachable(err) || !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := l.Update(t.Context(), wire.Patch{Tags: &[]string{"v2"}}); !transport.IsUnreachable(err) || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v", err)
 		}
 		if len(b.record("PATCH")) != 0 || len(s.heard(wire.OpUpdate)) != 1 {

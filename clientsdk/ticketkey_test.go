@@ -4,6 +4,7 @@ import (
 	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"net/http"
 	"slices"
 	"testing"
@@ -24,10 +25,10 @@ func TestTicketKeyCallsSendNoPrivateKey(t *testing.T) {
 		t.Error("a response was not returned")
 	}
 	key.PublicKey += string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: orPanic(x509.MarshalPKCS8PrivateKey(private))}))
-	if _, err := c.AddTicketKey(ctx, key); !IsInvalid(err) {
+	if _, err := c.AddTicketKey(ctx, key); !errors.Is(err, wire.CodeInvalidRequest) {
 		t.Errorf("a key pair: %v", err)
 	}
-	if _, err := c.RevokeTicketKey(ctx, "../tokens"); !IsInvalid(err) {
+	if _, err := c.RevokeTicketKey(ctx, "../tokens"); !errors.Is(err, wire.CodeInvalidRequest) {
 		t.Errorf("a path as the id: %v", err)
 	}
 	if want := []string{"POST /v1/ticket-keys?ns=chat", "GET /v1/ticket-keys", "DELETE /v1/ticket-keys/a1"}; !slices.Equal(asked.all(), want) {

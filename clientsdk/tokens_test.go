@@ -1,6 +1,7 @@
 package clientsdk
 
 import (
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -43,7 +44,7 @@ func TestTokenCallsHaveNoNamespace(t *testing.T) {
 		!orPanic(c.UnsecuredClients(ctx)).Truncated || c.RevokeToken(ctx, "a1") != nil {
 		t.Error("an answer was not returned")
 	}
-	if err := c.RevokeToken(ctx, pinnedToken()); !IsInvalid(err) {
+	if err := c.RevokeToken(ctx, pinnedToken()); !errors.Is(err, wire.CodeInvalidRequest) {
 		t.Errorf("a whole token as the id: %v", err)
 	}
 	if want := []string{"GET /v1/tokens", "GET /v1/access", "GET /v1/access/unsecured", "DELETE /v1/tokens/a1"}; !slices.Equal(asked.all(), want) {

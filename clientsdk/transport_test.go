@@ -7,6 +7,9 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // callerKey is the context key of a value that a wrapper turns into a header, as a tracer does.
@@ -47,7 +50,7 @@ func TestWrappedTransportKeepsThePinAndGetsTheCallersContext(t *testing.T) {
 			return err
 		},
 	} {
-		if err := send(context.WithValue(t.Context(), callerKey{}, name)); !IsInvalid(err) {
+		if err := send(context.WithValue(t.Context(), callerKey{}, name)); !errors.Is(err, wire.CodeInvalidRequest) {
 			t.Fatalf("%s: %v, want the node's refusal", name, err)
 		}
 		if got := <-callers; got != name {
@@ -56,7 +59,7 @@ func TestWrappedTransportKeepsThePinAndGetsTheCallersContext(t *testing.T) {
 	}
 
 	c = openClient(t, Config{Endpoints: []string{node.String()}, Token: other.token(), WrapTransport: labelRequests, Retry: Retry{Tries: 1}})
-	if _, err := c.Alive(t.Context(), Query{}); !errors.Is(err, ErrForeignCA) {
+	if _, err := c.Alive(t.Context(), Query{}); !errors.Is(err, transport.ErrForeignCA) {
 		t.Errorf("with another pin: %v, want ErrForeignCA", err)
 	}
 }

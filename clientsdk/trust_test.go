@@ -22,7 +22,7 @@ import (
 
 	"github.com/gorilla/websocket"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 func orPanic[T any](v T, err error) T {
@@ -119,7 +119,7 @@ func TestOnlyAVerifiedNodeGetsTheToken(t *testing.T) {
 		"CA file beside the pin":   {company.issue(ip, 0), own.token(), ""},
 		"other cluster":            {next.issue(ip, 0, next.cert.Raw), own.token(), "token repin"},
 		"no pin":                   {own.issue(ip, 0, own.cert.Raw), "other", "set " + EnvToken},
-		"pinned CA has not signed": {namesake.issue(ip, 0, namesake.cert.Raw, own.cert.Raw), own.token(), ErrForeignCA.Error()},
+		"pinned CA has not signed": {namesake.issue(ip, 0, namesake.cert.Raw, own.cert.Raw), own.token(), transport.ErrForeignCA.Error()},
 		"other address":            {own.issue("127.0.0.2", 0, own.cert.Raw), own.token(), "--allowed-hosts"},
 		"other name by CA file":    {company.issue("n1", 0), own.token(), "--allowed-hosts"},
 		"expired":                  {own.issue(ip, -3*time.Hour, own.cert.Raw), own.token(), "check the clock"},
@@ -178,7 +178,7 @@ func TestTheTokenFileReplacesThePin(t *testing.T) {
 	node := startServer(t, answerEmpty, ca.issue("127.0.0.1", 0, ca.cert.Raw))
 	file := newFile(t, newAuthority("old").token())
 	c := openClient(t, Config{Endpoints: []string{node.Host}, TokenFile: file})
-	if _, err := c.Access(t.Context()); !errors.Is(err, ErrForeignCA) {
+	if _, err := c.Access(t.Context()); !errors.Is(err, transport.ErrForeignCA) {
 		t.Errorf("with the old pin: %v", err)
 	}
 	rewriteFile(t, file, ca.token())
@@ -191,7 +191,7 @@ func TestHTTPSToAPlainNodeIsExplained(t *testing.T) {
 	node := startServer(t, answerEmpty)
 	c := openClient(t, Config{Endpoints: []string{node.Host}, Token: pinnedToken(), Retry: Retry{Tries: 1}})
 	_, err := c.CreateToken(t.Context(), wire.NewToken{})
-	if !errors.Is(err, ErrNotHTTPS) || strings.Contains(err.Error(), "may have been created") {
+	if !errors.Is(err, transport.ErrNotHTTPS) || strings.Contains(err.Error(), "may have been created") {
 		t.Error(err)
 	}
 }

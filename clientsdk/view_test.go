@@ -13,8 +13,9 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // viewNode is a node whose streams the test writes.
@@ -314,7 +315,7 @@ func TestViewSurvivesOutageAndRevokedToken(t *testing.T) {
 			n.refusal.Store(&code)
 			n.reconnect()
 			pass(time.Hour)
-			if wantList(t, v, "a"); CodeOf(v.Err()) != code || v.Age() < time.Hour {
+			if wantList(t, v, "a"); transport.CodeOf(v.Err()) != code || v.Age() < time.Hour {
 				t.Errorf("error %v at age %v", v.Err(), v.Age())
 			}
 			n.refusal.Store(nil)
@@ -359,7 +360,7 @@ func TestViewWithInvalidMetaFailsAtOnce(t *testing.T) {
 		n.snapshot(false, alive("a"))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if _, err := c.View(ctx, Query{Meta: map[string]string{"": "x"}}); ctx.Err() != nil || CodeOf(err) != wire.CodeInvalidRequest {
+		if _, err := c.View(ctx, Query{Meta: map[string]string{"": "x"}}); ctx.Err() != nil || !errors.Is(err, wire.CodeInvalidRequest) {
 			t.Error(err)
 		}
 	})

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/sse"
+	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // WatchQuery selects the leases to watch. The zero value selects all of them.
@@ -157,7 +157,7 @@ func (w *watcher) followNodes(ctx context.Context, yield func(Change) bool) erro
 		case errors.Is(err, errEnough):
 			final = true
 		case ctx.Err() != nil:
-		case IsCompacted(err) || w.isAhead(header, began, err):
+		case errors.Is(err, wire.CodeCompacted) || w.isAhead(header, began, err):
 			w.after, w.heard = nil, false
 		case t.Credentials.WasReplaced(token, err):
 		default:
@@ -177,7 +177,7 @@ func (w *watcher) followNodes(ctx context.Context, yield func(Change) bool) erro
 // node has waited for the revision in vain, and has heard of a leader since the request was
 // sent.
 func (w *watcher) isAhead(header http.Header, sent time.Time, err error) bool {
-	if w.after == nil || !IsTooStale(err) || header.Get(wire.HeaderStaleness) == "" {
+	if w.after == nil || !errors.Is(err, wire.CodeTooStale) || header.Get(wire.HeaderStaleness) == "" {
 		return false
 	}
 	origin := originOf(header)
@@ -227,7 +227,7 @@ func (w *watcher) noteOpened(ctx context.Context, endpoint *transport.Node, err 
 		}
 		w.failure = err
 	case w.failure == nil: // ctx ended before the first connection could fail
-		w.failure = &NoAnswerError{Endpoint: endpoint.Host, Err: context.Cause(ctx)}
+		w.failure = &transport.NoAnswerError{Endpoint: endpoint.Host, Err: context.Cause(ctx)}
 	}
 }
 
@@ -284,7 +284,7 @@ func (w *watcher) deliverChanges(node *transport.Node, f *transport.EventStream,
 		}
 		change, err := changeOf(got)
 		if err != nil {
-			return &NoAnswerError{Endpoint: node.Host, Err: err}
+			return &transport.NoAnswerError{Endpoint: node.Host, Err: err}
 		}
 		if w.wasDelivered(&change) {
 			continue

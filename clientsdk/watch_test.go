@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // told returns a Change as a short text.
@@ -275,7 +276,7 @@ func TestWatchEndsWithADefiniteRefusal(t *testing.T) {
 			func(w http.ResponseWriter, r *http.Request) { emitSnapshot(w, 9, false) },
 			func(w http.ResponseWriter, r *http.Request) { refuse(w, code) })
 		inBubble(t, node, func(t *testing.T, c *Client) {
-			if got, err := hear(t.Context(), c, WatchQuery{}, 2); CodeOf(err) != code || len(got) != 1 {
+			if got, err := hear(t.Context(), c, WatchQuery{}, 2); transport.CodeOf(err) != code || len(got) != 1 {
 				t.Errorf("%s: %q, %v", code, got, err)
 			}
 		})
@@ -286,7 +287,7 @@ func TestWhatIsNoNodeIsToldAtFirstAndThenOutlasted(t *testing.T) {
 	portal := func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusNotFound) }
 	inBubble(t, portal, func(t *testing.T, c *Client) {
 		_, err := hear(t.Context(), c, WatchQuery{}, 1)
-		if s, ok := errors.AsType[*StatusError](err); !ok || s.Status != 404 {
+		if s, ok := errors.AsType[*transport.StatusError](err); !ok || s.Status != 404 {
 			t.Errorf("at first: %v", err)
 		}
 	})
@@ -325,7 +326,7 @@ func TestWatchTellsWhatItWaitsFor(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_, err := hear(ctx, b.client, WatchQuery{}, 1)
-		if !errors.Is(err, context.DeadlineExceeded) || !IsUnreachable(err) || !strings.Contains(err.Error(), "connection refused") {
+		if !errors.Is(err, context.DeadlineExceeded) || !transport.IsUnreachable(err) || !strings.Contains(err.Error(), "connection refused") {
 			t.Errorf("got %v", err)
 		}
 		if n := strings.Count(lines.String(), "connection refused"); n != 1 {
@@ -334,7 +335,7 @@ func TestWatchTellsWhatItWaitsFor(t *testing.T) {
 		b.all(func(n *modelNode) { n.down, n.silent = false, true })
 		ctx, cancel = context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := hear(ctx, b.client, WatchQuery{}, 1); !IsUnreachable(err) || !strings.Contains(err.Error(), "no response from n") {
+		if _, err := hear(ctx, b.client, WatchQuery{}, 1); !transport.IsUnreachable(err) || !strings.Contains(err.Error(), "no response from n") {
 			t.Errorf("before the first try could fail: %v", err)
 		}
 	})

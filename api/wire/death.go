@@ -14,5 +14,13 @@ type Check struct {
 
 // Died reports whether the lease expired, was evicted, or left as failed. It is false for nil.
 func (c *Certificate) Died() bool {
-	return c != nil && (c.Cause == "expired" || c.Cause == "evicted" || c.Failed)
+	return c != nil && (c.Cause == CauseExpired || c.Cause == CauseEvicted || c.Failed)
 }
+
+// The values of Certificate.Cause.
+const (
+	CauseExpired  = "expired"
+	CauseLeft     = "left"     // released, by its holder or by another program that knew the epoch
+	CauseEvicted  = "evicted"  // ended by an operator
+	CauseReplaced = "replaced" // a newer epoch took the id
+)

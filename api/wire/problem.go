@@ -3,10 +3,18 @@ package wire
 import (
 	"net/http"
 	"strings"
+	"time"
 )
 
-// Code identifies the kind of a problem.
+// Code identifies the kind of a problem. It is a target for [errors.Is]:
+//
+//	if errors.Is(err, wire.CodeIDTaken) {
+//
+// Return a [Problem] as an error, never a Code: even the empty Code is not nil.
 type Code string
+
+// Error returns the code itself.
+func (c Code) Error() string { return string(c) }
 
 // All problem codes. docs/reference/http.md explains them.
 const (
@@ -87,6 +95,10 @@ type Problem struct {
 
 	Subcode    Subcode `json:"subcode,omitempty"`
 	Namespaces string  `json:"namespaces,omitempty"` // of the token, separated by commas; a slice would make Problem incomparable
+
+	// RetryAfter is the pause that the node asked for with CodeRateLimited or CodeQuotaExceeded, at
+	// most a minute. The Go client takes it from the header Retry-After.
+	RetryAfter time.Duration `json:"-"`
 }
 
 // Holder describes the lease that holds an id, in the answer to a registration with
@@ -107,6 +119,12 @@ func NewProblem(code Code, detail string) *Problem {
 		Code:      code,
 		Retryable: code.Retryable(),
 	}
+}
+
+// Is reports whether target is the problem's [Code]. The empty Code matches no problem.
+func (p *Problem) Is(target error) bool {
+	code, ok := target.(Code)
+	return ok && code != "" && p != nil && p.Code == code
 }
 
 func (p *Problem) Error() string {

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"go.etcd.io/bbolt"
 )
@@ -168,7 +169,7 @@ func TestPutRefuses(t *testing.T) {
 	if err := o.Put(t.Context(), "\xff", clientsdk.Message{}); err == nil {
 		t.Error("to a name that is not UTF-8")
 	}
-	if err := o.Put(t.Context(), "a", clientsdk.Message{Body: 1, Binary: []byte{1}}); !clientsdk.IsInvalid(err) {
+	if err := o.Put(t.Context(), "a", clientsdk.Message{Body: 1, Binary: []byte{1}}); !errors.Is(err, wire.CodeInvalidRequest) {
 		t.Errorf("a body and bytes: %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())

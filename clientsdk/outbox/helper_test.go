@@ -15,14 +15,15 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"go.uber.org/goleak"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var (
-	errAway = &clientsdk.NoAnswerError{Endpoint: "n1", Err: &net.OpError{Op: "dial", Err: errors.New("connection refused")}}
-	errLost = &clientsdk.NoAnswerError{Endpoint: "n1", Err: io.ErrUnexpectedEOF}
+	errAway = &transport.NoAnswerError{Endpoint: "n1", Err: &net.OpError{Op: "dial", Err: errors.New("connection refused")}}
+	errLost = &transport.NoAnswerError{Endpoint: "n1", Err: io.ErrUnexpectedEOF}
 	errBad  = wire.NewProblem(wire.CodeInvalidRequest, "as the test says")
 	errFull = wire.NewProblem(wire.CodeMailboxFull, "as the test says")
 )

@@ -11,8 +11,9 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/callback"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"go.etcd.io/bbolt"
 )
 
@@ -299,7 +300,7 @@ func (o *Outbox) noteFailure(key uint64, r *record, cause error) error {
 	default:
 		o.queues.noteUnclear(r.To, now, o.config)
 	}
-	if until := time.Now().Add(clientsdk.RetryAfter(cause)); until.After(pause.until) {
+	if until := time.Now().Add(transport.RetryAfter(cause)); until.After(pause.until) {
 		pause.until = until
 	}
 	if pause.failures == reportAfter {
@@ -321,7 +322,7 @@ func (c Config) pauseAfter(failures int) time.Duration {
 // itself. An error about the Host, the token, the namespace or the route is no such refusal:
 // the message can be sent as soon as an operator has fixed the configuration.
 func isRefusal(err error) bool {
-	if s, ok := errors.AsType[*clientsdk.StatusError](err); ok {
+	if s, ok := errors.AsType[*transport.StatusError](err); ok {
 		return s.Status == http.StatusRequestEntityTooLarge
 	}
 	p, ok := errors.AsType[*wire.Problem](err)
@@ -346,7 +347,7 @@ func isRefusal(err error) bool {
 var messageFields = []string{"id", "to", "from", "body", "body_b64", "ttl_ms", "strict"}
 
 func isFull(err error) bool {
-	code := clientsdk.CodeOf(err)
+	code := transport.CodeOf(err)
 	return code == wire.CodeMailboxFull || code == wire.CodeQuotaExceeded
 }
 
@@ -354,7 +355,7 @@ func isFull(err error) bool {
 // broken connection, a timeout or an error of the server may be due to this one message, so
 // isAway is false for them.
 func isAway(err error) bool {
-	switch clientsdk.CodeOf(err) {
+	switch transport.CodeOf(err) {
 	case wire.CodeUnauthenticated, wire.CodeForbidden, wire.CodeNoLeader, wire.CodeOverloaded, wire.CodeRateLimited:
 		return true
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 func TestWhatWaitsIsSentInOrder(t *testing.T) {
@@ -181,8 +182,8 @@ func TestWhatCountsAsATry(t *testing.T) {
 		{&wire.Problem{Status: 400, Code: wire.CodeInvalidRequest, Field: "body", Subcode: wire.SubcodeIncompleteBody}, false, false},
 		{wire.NewProblem(wire.CodeForbidden, ""), false, false},
 		{&wire.Problem{Status: 403, Code: "blocked_by_proxy"}, false, false},
-		{&clientsdk.StatusError{Status: 403}, false, false},
-		{&clientsdk.StatusError{Status: 413}, false, true},
+		{&transport.StatusError{Status: 403}, false, false},
+		{&transport.StatusError{Status: 413}, false, true},
 		{wire.NewProblem(wire.CodeTooLarge, ""), false, true},
 		{wire.NewProblem(wire.CodeUnauthenticated, ""), false, false},
 		{wire.NewProblem(wire.CodeNoLeader, ""), false, false},
@@ -192,7 +193,7 @@ func TestWhatCountsAsATry(t *testing.T) {
 		{&wire.Problem{Status: 400, Code: wire.CodeInvalidRequest, Reason: wire.ReasonPlainText}, false, false},
 		{errFull, false, false},
 		{errAway, false, false},
-		{&clientsdk.StatusError{Status: 404}, false, false},
+		{&transport.StatusError{Status: 404}, false, false},
 		{errAway, true, true},
 		{errFull, true, true},
 	} {
@@ -333,7 +334,7 @@ func TestAgeOfARecord(t *testing.T) {
 // message is sent, or a proxy refuses it, while the cluster works.
 func TestAMessageThatAlwaysFailsHoldsUpItsMailboxOnly(t *testing.T) {
 	for _, failure := range []error{
-		errLost, &clientsdk.StatusError{Status: 502}, wire.NewProblem(wire.CodeInternal, ""), errors.New("who knows"),
+		errLost, &transport.StatusError{Status: 502}, wire.NewProblem(wire.CodeInternal, ""), errors.New("who knows"),
 	} {
 		run(t, Config{}, func(t *testing.T, o *Outbox, c *cluster) {
 			c.say(func(to string, _ clientsdk.Message) error {

@@ -24,6 +24,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -165,7 +166,7 @@ func TestDisconnectExpiresOnlyThatClientsLeases(t *testing.T) {
 			register(t, cut, clientsdk.Registration{ID: "cut", TTL: time.Second})
 
 			s.Disconnect(cut)
-			if _, err := cut.Alive(t.Context(), clientsdk.Query{}); !clientsdk.IsUnreachable(err) {
+			if _, err := cut.Alive(t.Context(), clientsdk.Query{}); !transport.IsUnreachable(err) {
 				t.Errorf("a read while disconnected: %v", err)
 			}
 			testenv.Eventually(t, 30*time.Second, "the lease expires", func() bool { return !isAlive(t, other, "cut") })
@@ -210,7 +211,7 @@ func TestDisconnectBreaksALongPoll(t *testing.T) {
 
 	_, _, err := client.Do(httptrace.WithClientTrace(t.Context(), sent), http.MethodGet, wire.PathWatch, query, nil, nil)
 
-	if !clientsdk.IsUnreachable(err) {
+	if !transport.IsUnreachable(err) {
 		t.Errorf("the long poll ended with %v", err)
 	}
 }
@@ -265,7 +266,7 @@ func TestTheClientImportsNoServerCode(t *testing.T) {
 	t.Parallel()
 	const module = "github.com/rollcall/rollcall/"
 	allowed := regexp.MustCompile(`^(github\.com/gorilla/websocket|golang\.org/x/text/.+|` + module +
-		`(clientsdk|clientsdk/internal/\w+|api/wire|internal/lib/(apipath|backoff|lockname|loglimit|minheap|notify|sse|textfile|ticketid|transfer)))$`)
+		`(clientsdk|internal/sdk/\w+|api/wire|internal/lib/(apipath|backoff|lockname|loglimit|minheap|notify|sse|textfile|ticketid|transfer)))$`)
 	output, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", "{{if not .Standard}}{{.ImportPath}}{{end}}", module+"clientsdk").Output()
 	if err != nil || len(output) == 0 {
 		t.Fatalf("go list printed %q: %v", output, err)

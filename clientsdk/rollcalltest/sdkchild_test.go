@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -117,11 +118,11 @@ func TestRefusedChildrenFailAlone(t *testing.T) {
 	regs[7].ID, regs[90].Service = "no/id", "no service"
 
 	children, err := gateway.AddChildren(t.Context(), regs)
-	if !clientsdk.IsInvalid(err) || !strings.Contains(err.Error(), "2 of 100 children were refused, the first is no/id") {
+	if !errors.Is(err, wire.CodeInvalidRequest) || !strings.Contains(err.Error(), "2 of 100 children were refused, the first is no/id") {
 		t.Fatalf("error %v", err)
 	}
 	for i, child := range children {
-		if refused := i == 7 || i == 90; clientsdk.IsInvalid(child.Err()) != refused || (child.Epoch() == 0) != refused {
+		if refused := i == 7 || i == 90; errors.Is(child.Err(), wire.CodeInvalidRequest) != refused || (child.Epoch() == 0) != refused {
 			t.Errorf("child %d has epoch %d and error %v", i, child.Epoch(), child.Err())
 		}
 	}
@@ -140,7 +141,7 @@ func TestChildWaitsForAQuotaToReturn(t *testing.T) {
 		regs[i].Owner = "ann"
 	}
 	others, err := keep(t, s.Client(), clientsdk.Registration{}).AddChildren(ctx, regs)
-	if clientsdk.CodeOf(err) != wire.CodeQuotaExceeded || others[wire.MaxDevices-1].Err() != nil {
+	if !errors.Is(err, wire.CodeQuotaExceeded) || others[wire.MaxDevices-1].Err() != nil {
 		t.Fatalf("error %v, want a refusal of the last device", err)
 	}
 	s.Reconnect(c)
@@ -169,24 +170,24 @@ func (l *lossyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestLostResponseLeavesNoChildBehind(t *testing.T) {
-	transport := new(lossyTransport)
-	defer transport.CloseIdleConnections()
-	c := rollcalltest.New(t).Client(clientsdk.Config{Transport: transport, Retry: clientsdk.Retry{Tries: 1}})
+	lossy := new(lossyTransport)
+	defer lossy.CloseIdleConnections()
+	c := rollcalltest.New(t).Client(clientsdk.Config{Transport: lossy, Retry: clientsdk.Retry{Tries: 1}})
 	gateway := keep(t, c, clientsdk.Registration{})
 
-	transport.lose.Store(true)
+	lossy.lose.Store(true)
 	ctx, cancel := context.WithCancel(t.Context())
 	failed := make(chan error, 1)
 	go func() {
 		_, err := gateway.AddChildren(ctx, sensors(3))
 		failed <- err
 	}()
-	testenv.Eventually(t, 30*time.Second, "the batch was sent twice", func() bool { return transport.lost.Load() >= 2 })
+	testenv.Eventually(t, 30*time.Second, "the batch was sent twice", func() bool { return lossy.lost.Load() >= 2 })
 	cancel()
-	if err := <-failed; !errors.Is(err, context.Canceled) || !clientsdk.IsUnreachable(err) {
+	if err := <-failed; !errors.Is(err, context.Canceled) || !transport.IsUnreachable(err) {
 		t.Errorf("error %v, want the end of the context and the last failure", err)
 	}
-	transport.lose.Store(false)
+	lossy.lose.Store(false)
 
 	testenv.Eventually(t, 30*time.Second, "the children are released", func() bool { return len(childrenOf(t, c, gateway)) == 0 })
 	if events := must(c.History(t.Context(), "sensor#0", 0))(t); len(events) != 2 {
@@ -211,7 +212,7 @@ func TestChildWithATTL(t *testing.T) {
 	typing := must(device.AddChild(t.Context(), clientsdk.ChildRegistration{Service: "lobby", TTL: time.Minute}))(t)
 	must(0, errors.Join(typing.Renew(t.Context()), typing.Renew(t.Context())))(t)
 	s.Expire(typing.ID())
-	if err := typing.Renew(t.Context()); !clientsdk.IsEnded(err) || !errors.Is(typing.Err(), clientsdk.ErrExpired) {
+	if err := typing.Renew(t.Context()); !errors.Is(err, wire.CodeLeaseEnded) || !errors.Is(typing.Err(), clientsdk.ErrExpired) {
 		t.Errorf("Renew %v, Err %v", err, typing.Err())
 	}
 }
@@ -229,7 +230,7 @@ func TestKeptLeaseEndsWithAForeignParent(t *testing.T) {
 	if gone, ok := errors.AsType[*clientsdk.LostError](worker.Err()); !ok || !gone.Certificate.WithParent {
 		t.Errorf("the lease ended with %v", worker.Err())
 	}
-	if _, err := c.Register(t.Context(), reg); !clientsdk.IsEnded(err) {
+	if _, err := c.Register(t.Context(), reg); !errors.Is(err, wire.CodeLeaseEnded) {
 		t.Errorf("registration under a dead parent: %v", err)
 	}
 }

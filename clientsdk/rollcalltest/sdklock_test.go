@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // These tests of the SDK's locks need a real node. They are here because go mod tidy would
@@ -174,14 +175,14 @@ func TestAcquireSaysWhyItFailed(t *testing.T) {
 		"a\nb": clientsdk.LockLimit(1), "": clientsdk.LockLimit(1), "limit": clientsdk.LockLimit(-1),
 		"ttl": clientsdk.LockTTL(time.Millisecond), "margin": clientsdk.LockStopMargin(6 * time.Second),
 	} {
-		if _, err := c.Acquire(t.Context(), name, option); !clientsdk.IsInvalid(err) {
+		if _, err := c.Acquire(t.Context(), name, option); !errors.Is(err, wire.CodeInvalidRequest) {
 			t.Errorf("%q: %v", name, err)
 		}
 	}
 	s.Disconnect(c)
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
-	if _, err := c.Acquire(ctx, "job"); !errors.Is(err, context.DeadlineExceeded) || !clientsdk.IsUnreachable(err) {
+	if _, err := c.Acquire(ctx, "job"); !errors.Is(err, context.DeadlineExceeded) || !transport.IsUnreachable(err) {
 		t.Error(err)
 	}
 }
@@ -190,7 +191,7 @@ func TestLockIsRefusedInAnotherNamespaceThanTheCommandWouldUse(t *testing.T) {
 	s := rollcalltest.New(t)
 	t.Setenv("ROLLCALL_NS", "shop")
 	config := clientsdk.ConfigFromEnv()
-	if _, err := s.Client(config).Acquire(t.Context(), "job"); !clientsdk.IsInvalid(err) {
+	if _, err := s.Client(config).Acquire(t.Context(), "job"); !errors.Is(err, wire.CodeInvalidRequest) {
 		t.Error(err)
 	}
 	config.Namespace = "default"

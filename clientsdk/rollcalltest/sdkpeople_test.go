@@ -124,7 +124,7 @@ func TestBanRefusesATicketUntilItIsLifted(t *testing.T) {
 	}
 	must(backend.Unban(ctx, ann, ""))(t)
 	keep(t, person, clientsdk.Registration{})
-	if _, err := backend.Unban(ctx, ann, "lobby"); clientsdk.CodeOf(err) != wire.CodeNotFound {
+	if _, err := backend.Unban(ctx, ann, "lobby"); !errors.Is(err, wire.CodeNotFound) {
 		t.Errorf("without a ban: %v", err)
 	}
 }

@@ -116,7 +116,7 @@ func TestLeaveOnClose(t *testing.T) {
 	s := rollcalltest.New(t)
 	observer, c := s.Client(), s.Client(clientsdk.Config{Session: true})
 	reg := clientsdk.Registration{ID: "tab", LeaveOnClose: time.Millisecond}
-	if _, err := observer.Register(t.Context(), reg); !clientsdk.IsInvalid(err) {
+	if _, err := observer.Register(t.Context(), reg); !errors.Is(err, wire.CodeInvalidRequest) {
 		t.Errorf("without a session: %v", err)
 	}
 	keep(t, c, reg)

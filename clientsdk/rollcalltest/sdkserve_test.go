@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
@@ -199,7 +200,7 @@ func TestServeReportsFailures(t *testing.T) {
 func TestServeStopsWhenItsLeaseIsRefusedOrLost(t *testing.T) {
 	s := rollcalltest.New(t)
 	refused := startServing(t, s, s.Client(), clientsdk.Registration{TTL: time.Millisecond}, new(http.Server))
-	if err := <-refused.result; !clientsdk.IsInvalid(err) {
+	if err := <-refused.result; !errors.Is(err, wire.CodeInvalidRequest) {
 		t.Error(err)
 	}
 

@@ -8,7 +8,7 @@ import (
 	"net/http"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // access admits the clients of the agent's port. They act with the agent's token in the cluster.
@@ -28,5 +28,5 @@ func (a *access) AuthorizeRequest(_ context.Context, _ *http.Request, token, _, 
 
 // RecordRefusal counts a request that package consul has refused.
 func (a *access) RecordRefusal(_ *http.Request, err error) {
-	a.metrics.refusals.WithLabelValues(string(cmp.Or(clientsdk.CodeOf(err), wire.CodeInternal))).Inc()
+	a.metrics.refusals.WithLabelValues(string(cmp.Or(transport.CodeOf(err), wire.CodeInternal))).Inc()
 }

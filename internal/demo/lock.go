@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -49,7 +50,7 @@ func (r *clientRun) contend(host string) {
 	for pause := lockTTL / 3; backoff.Sleep(r.ctx, pause); {
 		beat.Seq++
 		switch _, err := r.sdk.Heartbeat(r.ctx, id, beat); {
-		case clientsdk.IsEnded(err), clientsdk.CodeOf(err) == wire.CodeLeaseNotFound:
+		case errors.Is(err, wire.CodeLeaseEnded), errors.Is(err, wire.CodeLeaseNotFound):
 			return
 		case err != nil:
 			pause = retryPause

@@ -3,6 +3,7 @@
 package conformance_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -55,7 +56,7 @@ func releaseInOutage(t *trial) {
 		down.Store(now() < back)
 		beat.Seq++
 		_, err := t.cluster.admin.Heartbeat(t.Context(), h.id, beat)
-		return clientsdk.IsEnded(err)
+		return errors.Is(err, wire.CodeLeaseEnded)
 	})
 
 	if down.Load() {

@@ -4,6 +4,7 @@ package locks_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/internal/tools/lab"
 )
 
@@ -85,7 +87,7 @@ func (c *contest) partition(h *lab.Host) lab.Undo {
 }
 
 func (c *contest) evict(v *victim) lab.Undo {
-	if _, err := c.client.Evict(c.t.Context(), v.lease); !clientsdk.IsNotFound(err) && !clientsdk.IsEnded(err) {
+	if _, err := c.client.Evict(c.t.Context(), v.lease); !transport.IsNotFound(err) && !errors.Is(err, wire.CodeLeaseEnded) {
 		c.must(err)
 	}
 	return nothingToUndo

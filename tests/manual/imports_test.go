@@ -44,11 +44,12 @@ raftstore/internal/election: raftstore/internal/*
 raftstore: registry raftstore/pages raftstore/internal/*
 gossip/gossiptest internal/peer/peertest:
 gossip: gossip/gossiptest
-clientsdk/internal/callback clientsdk/internal/bootclock:
-clientsdk/internal/transport: api/wire clientsdk/internal/callback clientsdk/internal/bootclock
-clientsdk: api/wire clientsdk/internal/*
+internal/sdk/callback internal/sdk/bootclock internal/sdk/private:
+internal/sdk/transport: api/wire internal/sdk/callback internal/sdk/bootclock
+clientsdk: api/wire internal/sdk/*
 clientsdk/js:
-clientsdk/outbox: clientsdk api/wire raftstore/pages clientsdk/internal/callback
+internal/sdk/credentials: clientsdk internal/sdk/transport
+clientsdk/outbox: clientsdk api/wire raftstore/pages internal/sdk/*
 internal/catalog: api/wire registry
 internal/catalog/ownhost:
 internal/incident: api/wire registry internal/catalog
@@ -102,42 +103,42 @@ internal/node/space: api api/wire raftstore registry internal/collector internal
 internal/node/backups: api api/wire raftstore registry internal/backup internal/collector internal/node/forward internal/node/space
 internal/node/config: api api/consul api/dns api/wire gossip raftstore registry internal/backup internal/incident/* internal/membership internal/peer internal/secret
 internal/node: internal/node/* api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/catalog/ownhost internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/*
-clientsdk/rollcalltest: api/wire clientsdk internal/node internal/node/config registry
-internal/advertise: api/wire clientsdk
-internal/agent/probe: clientsdk internal/catalog
+clientsdk/rollcalltest: api/wire clientsdk internal/node internal/node/config registry internal/sdk/*
+internal/advertise: api/wire clientsdk internal/sdk/*
+internal/agent/probe: clientsdk internal/catalog internal/sdk/*
 internal/agent/state: internal/agent/probe internal/catalog
-internal/agent/failover: api/wire clientsdk
-internal/agent/link: api/wire clientsdk internal/catalog
+internal/agent/failover: api/wire clientsdk internal/sdk/*
+internal/agent/link: api/wire clientsdk internal/catalog internal/sdk/*
 internal/agent/servicefile:
 internal/agent/docker: api/consul internal/agent/state internal/catalog
-internal/agent: internal/advertise internal/agent/* api/consul api/dns api/wire clientsdk internal/catalog internal/catalog/ownhost
+internal/agent: internal/advertise internal/agent/* api/consul api/dns api/wire clientsdk internal/catalog internal/catalog/ownhost internal/sdk/*
 clientsdk/balancer: clientsdk api/wire
 docs/examples/backend docs/examples/balanced docs/examples/scheduler docs/examples/shutdown: clientsdk clientsdk/*
-internal/tools/shop: clientsdk api/wire
+internal/tools/shop: clientsdk api/wire internal/sdk/*
 docs/examples/chat: api/wire clientsdk clientsdk/js internal/node internal/node/config
-internal/demo: api api/wire clientsdk internal/catalog internal/incident/receivers internal/node internal/node/config internal/peer
+internal/demo: api api/wire clientsdk internal/catalog internal/incident/receivers internal/node internal/node/config internal/peer internal/sdk/*
 internal/tools/localcluster internal/tools/loadgen/driver:
 internal/tools/clustertest: internal/tools/localcluster
 internal/tools/proxytest: internal/tools/clustertest
 internal/tools/lab internal/tools/loadgen: internal/tools/* api/wire
 internal/tools/backdate: raftstore registry
-internal/tools/nemesis: internal/tools/* api api/wire clientsdk internal/membership raftstore
+internal/tools/nemesis: internal/tools/* api api/wire clientsdk internal/membership raftstore internal/sdk/*
 internal/cli/exit internal/cli/render: api/wire
 internal/cli/flagparse: internal/cli/*
-internal/cli/command: internal/cli/* api/wire clientsdk internal/catalog internal/secret
+internal/cli/command: internal/cli/* api/wire clientsdk internal/catalog internal/secret internal/sdk/*
 internal/cli/clitest: internal/cli/* internal/tools/testenv
 internal/cli/supervise:
-internal/cli/alert: internal/webhook internal/cli/* api/wire clientsdk internal/catalog internal/incident internal/incident/*
+internal/cli/alert: internal/webhook internal/cli/* api/wire clientsdk internal/catalog internal/incident internal/incident/* internal/sdk/*
 internal/settings: internal/incident/receivers internal/cli/* internal/node/config internal/secret api api/wire
-internal/cli/lease: internal/incident internal/job internal/advertise internal/agent/probe internal/cli/* api/wire clientsdk internal/catalog
-internal/cli/query internal/cli/mail: internal/webhook internal/incident internal/incident/* internal/cli/* api/wire clientsdk internal/catalog
-internal/cli/incidents internal/cli/status: internal/cli/* clientsdk api/wire internal/catalog internal/incident
-internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node/recovery internal/secret internal/backup raftstore registry
+internal/cli/lease: internal/incident internal/job internal/advertise internal/agent/probe internal/cli/* api/wire clientsdk internal/catalog internal/sdk/*
+internal/cli/query internal/cli/mail: internal/webhook internal/incident internal/incident/* internal/cli/* api/wire clientsdk internal/catalog internal/sdk/*
+internal/cli/incidents internal/cli/status: internal/cli/* clientsdk api/wire internal/catalog internal/incident internal/sdk/*
+internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node/recovery internal/secret internal/backup raftstore registry internal/sdk/*
 internal/cli/bench: internal/cli/* internal/tools/loadgen
-internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/catalog internal/membership internal/secret internal/backup internal/settings
-internal/cli/server: internal/cli/* api clientsdk internal/demo internal/node internal/node/config internal/settings internal/membership internal/secret internal/service
+internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/catalog internal/membership internal/secret internal/backup internal/settings internal/sdk/*
+internal/cli/server: internal/cli/* api clientsdk internal/demo internal/node internal/node/config internal/settings internal/membership internal/secret internal/service internal/sdk/*
 internal/cli/agent: internal/cli/* api/consul api/wire internal/agent internal/agent/failover internal/agent/link internal/catalog internal/service internal/settings
-internal/cli: internal/cli/* clientsdk internal/settings
+internal/cli: internal/cli/* clientsdk internal/settings internal/sdk/*
 internal/tools/manual: internal/cli
 cmd/rollcall: internal/cli
 `

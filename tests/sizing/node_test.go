@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/sdk/credentials"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
@@ -47,7 +48,7 @@ func startNode(b *testing.B, binary string, flags ...string) *node {
 	cluster := clustertest.New(b, localcluster.Config{Binary: binary, Size: 1, Args: flags}).Secure().Start()
 
 	config := clientsdk.Config{Endpoints: cluster.Addrs(), Token: cluster.AdminToken}
-	credentials, err := config.Credentials()
+	resolved, err := credentials.Of(config)
 	check(b, err)
 	client, err := clientsdk.New(config)
 	check(b, err)
@@ -62,7 +63,7 @@ func startNode(b *testing.B, binary string, flags ...string) *node {
 		client: client,
 		addr:   cluster.Addrs()[0],
 		token:  cluster.AdminToken,
-		tls:    credentials.TLSConfig("127.0.0.1"),
+		tls:    resolved.TLSConfig("127.0.0.1"),
 	}
 	if got := n.usage(b).capacity; got < minCapacity && !testing.Short() {
 		b.Fatalf("got a capacity of %.0f MB, want %.0f: set TMPDIR to a larger disk", got/1e6, minCapacity/1e6)

@@ -23,6 +23,8 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/internal/lib/textfile"
+	"github.com/rollcall/rollcall/internal/sdk/credentials"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 const (
@@ -99,11 +101,11 @@ func (s *Servers) begin() {
 	s.mu.Lock()
 	config.Token, config.TokenFile = s.token, "" // the token decides the default scheme
 	s.mu.Unlock()
-	credentials, err := config.Credentials()
-	if err != nil || slices.ContainsFunc(credentials.Endpoints(), func(e string) bool { return strings.Count(e, "/") > 2 }) {
+	resolved, err := credentials.Of(config)
+	if err != nil || slices.ContainsFunc(resolved.Endpoints(), func(e string) bool { return strings.Count(e, "/") > 2 }) {
 		return // only a proxy has a path
 	}
-	s.own = shuffled(credentials.Endpoints())
+	s.own = shuffled(resolved.Endpoints())
 	if slices.ContainsFunc(s.own, func(e string) bool { return strings.HasPrefix(e, "https:") }) {
 		s.scheme = "https://"
 	}
@@ -165,7 +167,7 @@ func (s *Servers) check(ctx context.Context, suspected bool) (found bool) {
 	var foreign *report // an endpoint that works, but is not known to belong to the cluster
 	clusterLives := false
 	for r := range s.askInTurn(ctx) {
-		code := clientsdk.CodeOf(r.err)
+		code := transport.CodeOf(r.err)
 		_, notIP := netip.ParseAddr(r.from.url.Hostname())
 		// An address may pass to another cluster by chance; a name does so because an operator wants it.
 		same := r.ClusterID == s.known.ClusterID || r.from.own && (notIP != nil || len(s.known.Servers) == 0)

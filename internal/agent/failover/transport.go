@@ -63,16 +63,16 @@ func (s *Servers) Wrap(next http.RoundTripper) http.RoundTripper {
 	if s.ownTransport == nil {
 		s.ownTransport = next
 	}
-	return transport{s, next}
+	return standInTransport{s, next}
 }
 
-// transport sends requests to the stand-in while there is one, and reports their failures.
-type transport struct {
+// standInTransport sends requests to the stand-in while there is one, and reports their failures.
+type standInTransport struct {
 	*Servers
 	next http.RoundTripper
 }
 
-func (t transport) RoundTrip(req *http.Request) (*http.Response, error) {
+func (t standInTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	token := strings.TrimPrefix(req.Header.Get("Authorization"), "Bearer ")
 	t.mu.Lock()
 	t.token = token
@@ -125,7 +125,7 @@ func (s *Servers) suspect(host string) {
 }
 
 // CloseIdleConnections closes those to the endpoints and to the stand-in.
-func (t transport) CloseIdleConnections() {
+func (t standInTransport) CloseIdleConnections() {
 	(&http.Client{Transport: t.next}).CloseIdleConnections()
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 const (
@@ -97,7 +97,7 @@ func (c *copier) run(ctx context.Context, epoch uint64) error {
 		if err != nil {
 			warned = c.log.warn("the agent cannot copy its services to the cluster; retrying", "", err) || warned
 			failures++
-			backoff.Sleep(ctx, max(retryPause(failures, c.config.TTL), min(clientsdk.RetryAfter(err), c.config.TTL/4)))
+			backoff.Sleep(ctx, max(retryPause(failures, c.config.TTL), min(transport.RetryAfter(err), c.config.TTL/4)))
 			continue
 		}
 		if warned {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/node/config"
 )
@@ -140,7 +139,7 @@ func TestChangesByOthersAreRepaired(t *testing.T) {
 		sleep(time.Second)
 		a.intercept(nil)
 		c.awaitState("new@a", "alive", testTTL)
-		if err := resend(); clientsdk.CodeOf(err) != wire.CodeStaleSequence {
+		if err := resend(); !errors.Is(err, wire.CodeStaleSequence) {
 			t.Errorf("the late request: %v", err)
 		}
 

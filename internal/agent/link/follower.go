@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 const (
@@ -117,7 +118,7 @@ func (f *follower) run(ctx context.Context, apply func(wire.Catalog, bool)) {
 				f.log.Info("the agent follows the catalog again")
 			}
 			list, failures, warned = false, 0, false
-		case !list && (clientsdk.IsCompacted(err) || errors.Is(err, errTooMuch)):
+		case !list && (errors.Is(err, wire.CodeCompacted) || errors.Is(err, errTooMuch)):
 			list, failures = true, 1
 		case ctx.Err() == nil:
 			f.loseContact()
@@ -185,7 +186,7 @@ func (f *follower) poll(ctx context.Context) error {
 		wait = 0
 	}
 	err := pull(wait)
-	if code := clientsdk.CodeOf(err); wait > 0 && (code == wire.CodeOverloaded || code == wire.CodeQuotaExceeded) {
+	if code := transport.CodeOf(err); wait > 0 && (code == wire.CodeOverloaded || code == wire.CodeQuotaExceeded) {
 		f.log.warn("the cluster refuses the agent's watch, so the agent sees changes late", "", err)
 		err = pull(0) // needs none
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/hostname"
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // Config configures a Link.
@@ -180,15 +181,15 @@ func isPermanent(err error) bool {
 		return p.Status/100 == 4 && !p.Retryable
 	}
 	var untrusted *tls.CertificateVerificationError
-	return errors.As(err, &untrusted) || errors.Is(err, clientsdk.ErrNotHTTPS)
+	return errors.As(err, &untrusted) || errors.Is(err, transport.ErrNotHTTPS)
 }
 
 // servesNoAgents tells whether a node has refused a request because its own Consul settings are invalid.
-func servesNoAgents(err error) bool { return clientsdk.CodeOf(err) == wire.CodeNotFound }
+func servesNoAgents(err error) bool { return errors.Is(err, wire.CodeNotFound) }
 
 // hasEnded tells whether a request was refused because the machine lease has ended.
 func hasEnded(err error) bool {
-	return clientsdk.IsEnded(err) || clientsdk.IsSuperseded(err) || clientsdk.CodeOf(err) == wire.CodeLeaseNotFound
+	return errors.Is(err, wire.CodeLeaseEnded) || errors.Is(err, wire.CodeSuperseded) || errors.Is(err, wire.CodeLeaseNotFound)
 }
 
 // explain adds the remedy to an error that ends Run.

@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/internal/lib/textfile"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 const (
@@ -133,7 +134,7 @@ func (m *machine) acquire(ctx context.Context) (*clientsdk.Lease, error) {
 			return lease, nil
 		case ctx.Err() != nil:
 			m.leave(ctx, lease)
-		case clientsdk.IsTaken(err):
+		case errors.Is(err, wire.CodeIDTaken):
 			err = m.awaitVacancy(ctx)
 		case errors.As(err, new(*clientsdk.LostError)) && !fresh:
 			m.newSeed()
@@ -175,7 +176,7 @@ func (m *machine) awaitVacancy(ctx context.Context) error {
 	for backoff.Sleep(ctx, min(m.config.TTL/10, 250*time.Millisecond)) {
 		other, err := m.config.Client.Lease(ctx, m.id, clientsdk.Linearizable)
 		switch {
-		case clientsdk.IsNotFound(err) || hasEnded(err) || err == nil && other.Certificate != nil:
+		case transport.IsNotFound(err) || hasEnded(err) || err == nil && other.Certificate != nil:
 			return nil
 		case err != nil:
 			return err

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/sorting"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 const (
@@ -248,7 +249,7 @@ func (r *replica) put(ctx context.Context, batch []change, update wire.NodeUpdat
 
 // reasonOf returns the kind of a refusal that may be due to a single record, or else nil.
 func reasonOf(err error) error {
-	switch clientsdk.CodeOf(err) {
+	switch transport.CodeOf(err) {
 	case wire.CodeQuotaExceeded:
 		return catalog.ErrFull
 	case wire.CodeInvalidRequest, wire.CodeTooLarge, wire.CodeIDTaken:

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/internal/sdk/credentials"
 )
 
 func newPingKeyCmd() *cobra.Command {
@@ -34,7 +35,7 @@ func newPingKeyCreateCmd() *cobra.Command {
 		Example: "  KEY=$(rollcall ping-key create backup 'nas-*' --name nas)",
 		Args:    command.RequireArgs(1, math.MaxInt, "JOB..."),
 	}, func(cmd *cobra.Command, r *command.Client, jobs []string) error {
-		credentials, err := c.ClientConfig().Credentials() // for the scheme and port of the URL
+		resolved, err := credentials.Of(c.ClientConfig()) // for the scheme and port of the URL
 		if err != nil {
 			return err
 		}
@@ -49,7 +50,7 @@ func newPingKeyCreateCmd() *cobra.Command {
 			job += "NAME?create=1"
 		}
 		// The URL leaves the key out, because standard error often goes to a log.
-		fmt.Fprintf(cmd.ErrOrStderr(), "Key %s is shown only once. Use it as KEY in %s%s/KEY/%s\n", created.ID, credentials.Endpoints()[0], wire.PathPing, job)
+		fmt.Fprintf(cmd.ErrOrStderr(), "Key %s is shown only once. Use it as KEY in %s%s/KEY/%s\n", created.ID, resolved.Endpoints()[0], wire.PathPing, job)
 		return c.Printf(command.Private(cmd, cmd.OutOrStdout()), body, "%s\n", created.Key)
 	})
 	cmd.Flags().StringVar(&key.Name, "name", "", "description of the key, shown by ping-key list")

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/sdk/credentials"
 	"github.com/rollcall/rollcall/internal/secret"
 )
 
@@ -83,7 +84,7 @@ func TestCredentialFilesMayBeUTF16(t *testing.T) {
 	token, _ := rollcall.Run(t, 0, "secret", "show", "admin-token", "--secret-file", secretFile)
 	ca, _ := rollcall.Run(t, 0, "secret", "show", "ca", "--secret-file", secretFile)
 	config := clientsdk.Config{TokenFile: clitest.WriteFile(t, clitest.AsPowerShellSaves(token)), CACert: clitest.WriteFile(t, clitest.AsPowerShellSaves(ca))}
-	if credentials, err := config.Credentials(); err != nil || credentials.Token() != strings.TrimSpace(token) {
+	if resolved, err := credentials.Of(config); err != nil || resolved.Token() != strings.TrimSpace(token) {
 		t.Errorf("the token or the CA was misread: %v", err)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/sdk/credentials"
 	"github.com/rollcall/rollcall/internal/tools/loadgen"
 )
 
@@ -73,12 +74,12 @@ func withScenario[C any, R result](
 		if endpoints := command.TrimAll(*endpoints); len(endpoints) > 0 {
 			config.Endpoints = endpoints
 		}
-		credentials, err := config.Credentials()
+		resolved, err := credentials.Of(config)
 		if err != nil {
 			return &exit.Error{Code: exit.Usage, Err: err}
 		}
 		*target = loadgen.Target{
-			Endpoints: credentials.Endpoints(), Token: credentials.Token(), TLS: credentials.TLSConfig,
+			Endpoints: resolved.Endpoints(), Token: resolved.Token(), TLS: resolved.TLSConfig,
 			NS: connection.Namespace(), Prefix: randomPrefix(), Timeout: connection.Timeout,
 		}
 		return runScenario(cmd, &out, cfg, &target.Watch, run, print)

@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -59,7 +60,7 @@ func (c *restoreCommand) restoreBackup(cmd *cobra.Command, r *command.Client, ar
 		return err
 	}
 	current, _, err := command.RequestJSON[wire.Cluster](cmd.Context(), r, command.Request{Path: wire.PathCluster})
-	if err == nil || clientsdk.CodeOf(err) == wire.CodeForbidden {
+	if err == nil || errors.Is(err, wire.CodeForbidden) {
 		err = cmp.Or(checkRestoreRole(cmd.Context(), r), err)
 	}
 	if err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/apipath"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // Client is the SDK's client with the requests that several commands make.
@@ -46,7 +47,7 @@ type Request struct {
 func (r *Client) Call(ctx context.Context, q Request) ([]byte, http.Header, error) {
 	method, alias := cmp.Or(q.Method, http.MethodGet), apipath.Alias(q.Path)
 	body, header, err := r.Do(ctx, method, q.Path, q.Query, q.Body, nil)
-	if _, fromProxy := errors.AsType[*clientsdk.StatusError](err); !fromProxy || clientsdk.IsRetryable(err) || alias == "" {
+	if _, fromProxy := errors.AsType[*transport.StatusError](err); !fromProxy || clientsdk.IsRetryable(err) || alias == "" {
 		return body, header, err
 	}
 	return r.Do(ctx, method, alias, q.Query, q.Body, nil)

@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/lib/inherited"
+	"github.com/rollcall/rollcall/internal/sdk/credentials"
 )
 
 // Connection holds the flags by which a command finds the cluster. Each is also
@@ -93,11 +94,11 @@ func (c *Connection) readTokenPipe() error {
 	if info, err := os.Stat(c.TokenFile); err != nil || info.Mode().IsRegular() {
 		return nil // OpenClient reports a missing file
 	}
-	credentials, err := clientsdk.Config{Token: c.token, TokenFile: c.TokenFile}.Credentials()
+	resolved, err := credentials.Of(clientsdk.Config{Token: c.token, TokenFile: c.TokenFile})
 	if err != nil {
 		return exit.WithCode(exit.Usage, err)
 	}
-	c.token, c.TokenFile = credentials.Token(), ""
+	c.token, c.TokenFile = resolved.Token(), ""
 	return nil
 }
 
@@ -128,11 +129,11 @@ func (c *Connection) hasToken() bool { return c.token != "" || c.TokenFile != ""
 
 // HasPin reports whether the token names a CA, so that its cluster speaks HTTPS.
 func (c *Connection) HasPin() bool {
-	credentials, err := clientsdk.Config{Token: c.token, TokenFile: c.TokenFile}.Credentials()
+	resolved, err := credentials.Of(clientsdk.Config{Token: c.token, TokenFile: c.TokenFile})
 	if err != nil {
 		return false // OpenClient reports it
 	}
-	credential, err := wire.ParseCredential(credentials.Token())
+	credential, err := wire.ParseCredential(resolved.Token())
 	return err == nil && !credential.Pin.IsZero()
 }
 

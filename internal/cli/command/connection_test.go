@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/credentials"
 )
 
 func TestLocalEndpoint(t *testing.T) {
@@ -45,11 +46,11 @@ func TestTokenFromAPipeChoosesHTTPS(t *testing.T) {
 	if err := cmd.PreRunE(cmd, nil); err != nil {
 		t.Fatal(err)
 	}
-	credentials, err := c.ClientConfig().Credentials()
+	resolved, err := credentials.Of(c.ClientConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := append(credentials.Endpoints(), credentials.Token()); !slices.Equal(got, []string{"https://127.0.0.1:7700", token}) {
+	if got := append(resolved.Endpoints(), resolved.Token()); !slices.Equal(got, []string{"https://127.0.0.1:7700", token}) {
 		t.Errorf("got %q", got)
 	}
 }

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"strconv"
@@ -9,7 +10,6 @@ import (
 	"unicode"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 )
 
 // LockOf returns the lock for which an id may contend, as the leader has it. The lock is empty
@@ -30,7 +30,7 @@ func (r *Client) LockOf(ctx context.Context, id string) (wire.Lock, error) {
 // HintAtLock adds advice to an error that says that an id is unknown, if the id is the name of
 // a lock in use. It returns other errors unchanged.
 func (r *Client) HintAtLock(ctx context.Context, id string, err error) error {
-	if clientsdk.CodeOf(err) != wire.CodeLeaseNotFound {
+	if !errors.Is(err, wire.CodeLeaseNotFound) {
 		return err
 	}
 	lock, failed := r.LockState(ctx, id)

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/internal/secret"
 )
 
@@ -68,7 +69,7 @@ func ExplainRefusal(err error) *Refusal {
 	if failed, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return explainCertificate(failed)
 	}
-	if errors.Is(err, clientsdk.ErrNotHTTPS) {
+	if errors.Is(err, transport.ErrNotHTTPS) {
 		return refusalWithoutTLS
 	}
 	if ReasonOf(err) == wire.ReasonPlainText {

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/lib/words"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // ReportError prints err, unless it is only an exit code, and returns the exit
@@ -19,10 +19,10 @@ func ReportError(w io.Writer, err error) int {
 	var exited *exit.Error
 	if err != nil && (!errors.As(err, &exited) || exited.Err != nil) {
 		fmt.Fprintln(w, "rollcall:", hideCredentials(errorText(err)))
-		if clientsdk.IsUnreachable(err) && ExplainRefusal(err) == nil { // errors of TLS have their advice
+		if transport.IsUnreachable(err) && ExplainRefusal(err) == nil { // errors of TLS have their advice
 			fmt.Fprintln(w, "Is a node running? If not, "+AdviceStartNode+". For a cluster elsewhere, set --addr or ROLLCALL_ADDR.")
 		}
-		if answer, ok := errors.AsType[*clientsdk.StatusError](err); ok {
+		if answer, ok := errors.AsType[*transport.StatusError](err); ok {
 			fmt.Fprintf(w, "A proxy responded, not a node: %s.\n", AdviceForProxy(answer.Status))
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/internal/membership"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // Up to these limits a check finds nothing wrong.
@@ -69,7 +70,7 @@ func (v *endpointReport) checkReachable() finding {
 	if refused := command.ExplainRefusal(v.err); refused != nil {
 		return v.checkRefusal(refused)
 	}
-	answer, fromProxy := errors.AsType[*clientsdk.StatusError](v.err)
+	answer, fromProxy := errors.AsType[*transport.StatusError](v.err)
 	switch {
 	case v.starting != nil:
 		return finding{
@@ -88,7 +89,7 @@ func (v *endpointReport) checkReachable() finding {
 			verdictFail, "secret", fmt.Sprintf("the node at %s serves only its own machine: %v", v.addr, v.err),
 			"give the node a secret or --insecure, or run doctor on its machine with a loopback address",
 		}
-	case clientsdk.CodeOf(v.err) == wire.CodeForbidden:
+	case errors.Is(v.err, wire.CodeForbidden):
 		return finding{
 			verdictFail, "endpoint", fmt.Sprintf("the node at %s refuses requests to this address: %v", v.addr, v.err),
 			"add the host of that address to allowed-hosts of every node; if a proxy is in between, let it forward the client's Host header",

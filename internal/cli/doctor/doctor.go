@@ -20,6 +20,8 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/sdk/credentials"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // Commands returns the top-level commands of this package.
@@ -154,8 +156,8 @@ func (c *doctorCommand) queryNodes(ctx context.Context) (*examination, error) {
 
 // namesEndpoint reports whether the user named this URL, with or without scheme and port.
 func (c *doctorCommand) namesEndpoint(addr string) bool {
-	credentials, err := c.ClientConfig().Credentials()
-	return err == nil && slices.Contains(credentials.Endpoints(), addr)
+	resolved, err := credentials.Of(c.ClientConfig())
+	return err == nil && slices.Contains(resolved.Endpoints(), addr)
 }
 
 // reachedOverTLS reports whether a node with a secret has answered over TLS. Without a secret
@@ -250,7 +252,7 @@ func queryEndpoint(ctx context.Context, addr string, r *command.Client) *endpoin
 	}
 	v.readHeader(header, started.Add(v.took/2))
 	_, _, v.unready = r.Call(ctx, command.Request{Path: "/readyz"})
-	if v.queryTasks(ctx, r); v.node == "" && clientsdk.CodeOf(v.tasksUnknown) == wire.CodeTooStale { // a running node always names itself
+	if v.queryTasks(ctx, r); v.node == "" && errors.Is(v.tasksUnknown, wire.CodeTooStale) { // a running node always names itself
 		return &endpointReport{addr: addr, starting: v.tasksUnknown, staleness: wire.Unknown}
 	}
 	v.cluster, _, v.unseen = command.RequestJSON[wire.Cluster](ctx, r, command.Request{Path: wire.PathCluster})
@@ -263,7 +265,7 @@ func queryEndpoint(ctx context.Context, addr string, r *command.Client) *endpoin
 
 // isFromProxy reports whether err is the answer of a proxy before the nodes.
 func isFromProxy(err error) bool {
-	_, ok := errors.AsType[*clientsdk.StatusError](err)
+	_, ok := errors.AsType[*transport.StatusError](err)
 	return ok
 }
 

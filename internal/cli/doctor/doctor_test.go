@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/raftstore"
 )
 
@@ -120,18 +120,18 @@ func TestDoctorFindsProblems(t *testing.T) {
 		},
 		"token missing": {
 			func(e *examination) {
-				e.addReport(&endpointReport{addr: "http://proxy", err: &clientsdk.StatusError{Status: 401}})
+				e.addReport(&endpointReport{addr: "http://proxy", err: &transport.StatusError{Status: 401}})
 			},
 			verdictFail, "a proxy responds at http://proxy", exit.Failed,
 		},
 		"readiness hidden": {
-			func(e *examination) { e.reports[1].unready = &clientsdk.StatusError{Status: 404} },
+			func(e *examination) { e.reports[1].unready = &transport.StatusError{Status: 404} },
 			verdictWarn, "a proxy hides whether n2 is ready", exit.Done,
 		},
 		"cluster hidden": {
 			func(e *examination) {
 				for _, v := range e.reports {
-					v.cluster, v.unseen = nil, &clientsdk.StatusError{Status: 404}
+					v.cluster, v.unseen = nil, &transport.StatusError{Status: 404}
 				}
 			},
 			verdictWarn, "a proxy hides the state of the cluster", exit.Done,

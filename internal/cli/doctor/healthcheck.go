@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // healthcheckCommand is rollcall healthcheck. The container image has no other
@@ -88,7 +89,7 @@ func (c *healthcheckCommand) requestHealth(cmd *cobra.Command, config clientsdk.
 		path = "/healthz"
 	}
 	if _, _, err := r.Call(cmd.Context(), command.Request{Path: path}); err != nil {
-		if errors.Is(err, clientsdk.ErrNotHTTPS) {
+		if errors.Is(err, transport.ErrNotHTTPS) {
 			err = fmt.Errorf("%w; if this is its monitor port, which is always plain, begin the address with http://", err)
 		}
 		return exit.WithCode(exit.Failed, err)

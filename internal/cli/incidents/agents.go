@@ -2,11 +2,11 @@ package incidents
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/cli/command"
 )
@@ -27,7 +27,7 @@ func hintAtMissingAgents(ctx context.Context, r *command.Client, ns string, list
 		name := x.Subject.Name
 		_, _, err := r.Call(ctx, command.Request{Path: command.LeasePath(catalog.MachineID(name), "")})
 		switch {
-		case clientsdk.CodeOf(err) == wire.CodeLeaseNotFound:
+		case errors.Is(err, wire.CodeLeaseNotFound):
 			hints = append(hints, fmt.Sprintf("machine %s is unknown to the cluster, and needs an agent: on it, run rollcall agent --node %s%s --addr ENDPOINTS",
 				name, command.ShellWord(name), command.NSFlag(ns)))
 		case err != nil: // further lookups would fail too, and each refusal is audited

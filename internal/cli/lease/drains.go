@@ -3,6 +3,7 @@ package lease
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
@@ -55,7 +55,7 @@ func (c *drainCommand) run(cmd *cobra.Command, r *command.Client, args []string)
 	}
 	// The holder's own token may undo a plain drain, but not a kept one.
 	err := c.withEpoch(c.setState)(cmd, r, args)
-	if clientsdk.CodeOf(err) == wire.CodeLeaseNotFound && !c.undo {
+	if errors.Is(err, wire.CodeLeaseNotFound) && !c.undo {
 		if advice := adviseOnName(cmd.Context(), r, args[0]); advice != "" {
 			return fmt.Errorf("%w; %s", err, advice)
 		}

@@ -27,7 +27,7 @@ func (c *runCommand) runExclusively(ctx context.Context, r *clientsdk.Client, le
 	if err != nil || !result.Stopped {
 		return result.Code, err
 	}
-	if gone, ok := errors.AsType[*clientsdk.LostError](lease.Err()); ok && gone.Cause != clientsdk.Expired && gone.Cause != clientsdk.Unknown {
+	if gone, ok := errors.AsType[*clientsdk.LostError](lease.Err()); ok && !errors.Is(gone, clientsdk.ErrExpired) && !errors.Is(gone, clientsdk.ErrUnknown) {
 		return result.Code, nil // somebody has ended the lease on purpose, as reportLeaseStates says
 	}
 	// Exit code 0 would tell a service manager not to start the command again.
@@ -74,7 +74,7 @@ func predecessorsRest(events []wire.Event, epoch uint64) (rest time.Duration) {
 		if end == nil || end.Epoch >= epoch {
 			continue
 		}
-		if cause := clientsdk.Cause(end.Cause); cause == clientsdk.Evicted || cause == clientsdk.Replaced {
+		if end.Cause == wire.CauseEvicted || end.Cause == wire.CauseReplaced {
 			passed := max(int64(granted)-int64(end.At), 0)
 			rest = max(rest, time.Duration(end.TTLMS-passed)*time.Millisecond)
 		}

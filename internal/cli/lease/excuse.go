@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -58,7 +59,7 @@ func (e *drainExcuse) examine(ctx context.Context, lease *clientsdk.Lease, failu
 	note := clientsdk.MergeMeta(map[string]string{catalog.MetaFailedChecks: check.Output})
 	note.Check = &check // it takes effect if the drain has just ended
 	_, err = lease.Update(ctx, note)
-	e.noted = !clientsdk.IsInvalid(err) // the meta may be full
+	e.noted = !errors.Is(err, wire.CodeInvalidRequest) // the meta may be full
 }
 
 // patchOf returns the patch that reports a check. A pass also removes the note.

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/supervise"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // try acquires the lock if it is free. With --wait 0, it first waits silently for an unavailable
@@ -32,7 +33,7 @@ func (c *lockCommand) try(ctx context.Context, r *clientsdk.Client, options []cl
 			continue
 		}
 		var lock *clientsdk.Lock
-		if clientsdk.CodeOf(err) == wire.CodeNoLeader || clientsdk.IsUnreachable(err) {
+		if errors.Is(err, wire.CodeNoLeader) || transport.IsUnreachable(err) {
 			err = fmt.Errorf("%s was not acquired: %w", c.name, err)
 		} else {
 			lock, err = c.tryBefore(attempt, deadline, r, options)

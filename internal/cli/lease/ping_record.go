@@ -14,12 +14,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/cmdline"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // longWait is the default of --wait with --once or --heartbeat. It outlasts the reboot of a node.
@@ -62,7 +62,7 @@ func (c *pingCommand) recordJob(cmd *cobra.Command, id string, args []string) er
 		fmt.Fprintf(c.errOut, "rollcall: the run of %s is sent without the refused option: %v\n", id, lost)
 		_, lost = c.report(ctx, id, wait, run)
 	}
-	if code := clientsdk.CodeOf(lost); code == wire.CodeInvalidRequest || code == wire.CodeQuotaExceeded {
+	if code := transport.CodeOf(lost); code == wire.CodeInvalidRequest || code == wire.CodeQuotaExceeded {
 		// A mistyped schedule must not hide a failure.
 		fmt.Fprintf(c.errOut, "rollcall: the run of %s was refused, so only its outcome is sent: %v\n", id, lost)
 		c.wait, c.ping.Schedule, c.ping.TZ, c.ping.Grace, c.ping.MaxDuration, c.ping.AwaitRetry = wait, "", "", 0, 0, false
@@ -96,7 +96,7 @@ func (c *pingCommand) claim(cmd *cobra.Command, id, runID string) (won bool, _ e
 	}
 
 	p, ok := errors.AsType[*wire.Problem](err)
-	if !ok || !clientsdk.IsTaken(err) {
+	if !ok || !errors.Is(err, wire.CodeIDTaken) {
 		return false, fmt.Errorf("%s was not run, because --once could not claim the run: %w", id, err)
 	}
 	if why := whySkipped(p, command.ShowsHints(cmd)); why != "" {
@@ -130,7 +130,7 @@ func (c *pingCommand) repeat(ctx context.Context, id string, run wire.RunReport,
 	for {
 		next := time.Now().Add(wire.RunHeartbeatEvery)
 		run.DurationMS = time.Since(began).Milliseconds()
-		if _, err := c.report(ctx, id, wire.RunHeartbeatTimeout, run); clientsdk.CodeOf(err) == wire.CodeInvalidRequest {
+		if _, err := c.report(ctx, id, wire.RunHeartbeatTimeout, run); errors.Is(err, wire.CodeInvalidRequest) {
 			return err
 		}
 		if !backoff.Sleep(ctx, time.Until(next)) {

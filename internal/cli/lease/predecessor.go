@@ -2,10 +2,13 @@ package lease
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // killedReason is the reason in the end record of a lease that --report-restart has ended.
@@ -43,7 +46,7 @@ func (c *runCommand) reportPredecessor(ctx context.Context, client *clientsdk.Cl
 // endAsKilled ends the live lease of an id as failed, and reports whether there was one. It spares the lease of a job.
 func endAsKilled(ctx context.Context, client *clientsdk.Client, id string) (ended bool, err error) {
 	lease, err := client.Lease(ctx, id)
-	if clientsdk.IsNotFound(err) {
+	if transport.IsNotFound(err) {
 		return false, nil
 	}
 	if err != nil {
@@ -54,7 +57,7 @@ func endAsKilled(ctx context.Context, client *clientsdk.Client, id string) (ende
 	}
 
 	_, err = client.ReleaseFailed(ctx, id, lease.Epoch, killedReason)
-	if clientsdk.IsEnded(err) || clientsdk.IsSuperseded(err) {
+	if errors.Is(err, wire.CodeLeaseEnded) || errors.Is(err, wire.CodeSuperseded) {
 		return false, nil // it has ended since the read
 	}
 	return err == nil, err

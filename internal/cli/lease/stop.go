@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"errors"
 	"os"
 	"os/signal"
 	"sync"
@@ -112,5 +113,5 @@ func (s *gracefulStop) setDrained(ctx context.Context, lease *clientsdk.Lease, d
 		}
 	}
 	_, err := lease.Update(ctx, wire.Patch{State: &state})
-	return err == nil || clientsdk.IsInvalid(err) // the cluster refuses to end a kept drain
+	return err == nil || errors.Is(err, wire.CodeInvalidRequest) // the cluster refuses to end a kept drain
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 const waitPoll = 250 * time.Millisecond
@@ -112,7 +113,7 @@ func (c *waitCommand) pollAll(ctx context.Context, r *command.Client, all []awai
 func (c *waitCommand) probeReplaced(ctx context.Context, r *command.Client) error {
 	for _, id := range c.replaces {
 		l, err := fetchLiveLease(ctx, r, id)
-		if l == nil && !clientsdk.IsNotFound(err) {
+		if l == nil && !transport.IsNotFound(err) {
 			return err
 		}
 		c.needsPort = c.needsPort || err == nil && probePort(ctx, l) == portOpen
@@ -125,7 +126,7 @@ func (c *waitCommand) probeReplaced(ctx context.Context, r *command.Client) erro
 // holder of the id, so only a later one is an error.
 func (a *awaited) poll(ctx context.Context, r *command.Client, needsPort bool) error {
 	l, err := fetchLiveLease(ctx, r, a.id)
-	if l == nil && !clientsdk.IsNotFound(err) {
+	if l == nil && !transport.IsNotFound(err) {
 		return err
 	}
 

@@ -88,7 +88,7 @@ func (c *aliveCommand) listAlive(cmd *cobra.Command, r *command.Client, args []s
 		return c.watchLeases(cmd, r, clientsdk.WatchQuery{Service: cmp.Or(args...), Prefix: c.prefix, Tags: c.tags, Owners: query["owner"]}, query)
 	}
 	all, bodies, err := c.fetchLeases(cmd.Context(), r, query, cmd.ErrOrStderr())
-	if clientsdk.CodeOf(err) == wire.CodeCompacted && c.pastMoment.isSet() {
+	if errors.Is(err, wire.CodeCompacted) && c.pastMoment.isSet() {
 		return errors.New("compacted: the cluster no longer has the events of that time; the setting event-age says how long it keeps them")
 	}
 	if err != nil {

@@ -24,6 +24,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/notify"
 	"github.com/rollcall/rollcall/internal/lib/textfile"
 	"github.com/rollcall/rollcall/internal/lib/transfer"
+	"github.com/rollcall/rollcall/internal/sdk/credentials"
 )
 
 // alertTypes are the values of --on that --format takes. Gaps are reported in any case, so
@@ -148,11 +149,11 @@ func (c *watchCommand) alertReceiver(cmd *cobra.Command) (r notify.Receiver, err
 
 func (c *watchCommand) alertDashboard(cmd *cobra.Command) (notify.Dashboard, error) {
 	if !cmd.Flags().Changed("dashboard-url") {
-		credentials, err := c.ClientConfig().Credentials() // completes an address such as n1
+		resolved, err := credentials.Of(c.ClientConfig()) // completes an address such as n1
 		if err != nil {
 			return "", err
 		}
-		return notify.DashboardOf(credentials.Endpoints()[0]), nil
+		return notify.DashboardOf(resolved.Endpoints()[0]), nil
 	}
 	if c.alerts.dashboard == "" {
 		return "", nil

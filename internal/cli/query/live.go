@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // How often --watch redraws the screen.
@@ -90,7 +91,7 @@ func (c *viewCommand) show(cmd *cobra.Command, r *command.Client, id string, vie
 		var text bytes.Buffer
 		query.Set("min_revision", strconv.FormatUint(revision, 10))
 		_, err := view(ctx, &text, query)
-		if id == "" || !clientsdk.IsNotFound(err) {
+		if id == "" || !transport.IsNotFound(err) {
 			return text.Bytes(), err
 		}
 		// The cluster has forgotten the id or was bootstrapped again. The id may register again.

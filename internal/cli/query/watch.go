@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // watchCommand is rollcall watch.
@@ -128,7 +129,7 @@ func watchChanges(ctx context.Context, r *command.Client, errOut io.Writer, q cl
 // address would try for ever and say nothing.
 func checkReachable(ctx context.Context, r *command.Client) error {
 	_, _, err := r.Call(ctx, command.Request{Path: wire.PathHealth})
-	if _, fromProxy := errors.AsType[*clientsdk.StatusError](err); fromProxy && !clientsdk.IsRetryable(err) { // a proxy may not expose /healthz
+	if _, fromProxy := errors.AsType[*transport.StatusError](err); fromProxy && !clientsdk.IsRetryable(err) { // a proxy may not expose /healthz
 		_, _, err = r.Call(ctx, command.Request{Path: wire.PathAlive, Query: url.Values{"limit": {"1"}}})
 	}
 	return err

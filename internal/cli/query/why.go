@@ -3,6 +3,7 @@ package query
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -15,10 +16,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // whyCommand is rollcall why.
@@ -70,7 +71,7 @@ func (c *whyCommand) explainID(cmd *cobra.Command, r *command.Client, args []str
 		})
 	})
 
-	if id != "" && (clientsdk.IsNotFound(err) || clientsdk.IsInvalid(err)) {
+	if id != "" && (transport.IsNotFound(err) || errors.Is(err, wire.CodeInvalidRequest)) {
 		return c.explainThings(cmd, r, id, err)
 	}
 	return err
@@ -79,7 +80,7 @@ func (c *whyCommand) explainID(cmd *cobra.Command, r *command.Client, args []str
 // hintAtAgent adds advice to an error that says that an id is unknown, if the id is the name of a
 // machine with an agent.
 func hintAtAgent(ctx context.Context, r *command.Client, id string, err error) error {
-	if clientsdk.CodeOf(err) != wire.CodeLeaseNotFound {
+	if !errors.Is(err, wire.CodeLeaseNotFound) {
 		return err
 	}
 	l, _, failed := command.RequestJSON[wire.Lease](ctx, r, command.Request{Path: command.LeasePath(catalog.MachineID(id), "")})

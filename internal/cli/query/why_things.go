@@ -3,6 +3,7 @@ package query
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -15,7 +16,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
@@ -78,7 +78,7 @@ func (c *whyCommand) explainThings(cmd *cobra.Command, r *command.Client, name s
 	switch {
 	case err != nil:
 		return hintAtID(ctx, r, name, refusal)
-	case len(list.Things) == 0 && clientsdk.IsInvalid(refusal):
+	case len(list.Things) == 0 && errors.Is(refusal, wire.CodeInvalidRequest):
 		return exit.NotAlivef("namespace %s has nothing named %q: a lock of that name is free, and a room is empty", c.Namespace(), name)
 	}
 

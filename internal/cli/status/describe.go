@@ -3,6 +3,7 @@ package status
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"net/url"
 	"slices"
@@ -10,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/incident"
@@ -51,7 +51,7 @@ func (c *statusCommand) describe(cmd *cobra.Command, r *command.Client, kind, na
 	result, trouble := descriptions{Things: []description{}}, false
 	for _, t := range named {
 		d, err := c.fetchDescription(ctx, r, &t)
-		if clientsdk.CodeOf(err) == wire.CodeNotFound {
+		if errors.Is(err, wire.CodeNotFound) {
 			continue
 		}
 		if err != nil {

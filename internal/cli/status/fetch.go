@@ -3,6 +3,7 @@ package status
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"net/http"
 	"net/url"
@@ -13,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 var maxPage = strconv.Itoa(wire.MaxLimit)
@@ -63,7 +65,7 @@ func (s clusterState) staleness() string {
 // --all-namespaces it moves the command and the query to a namespace that the token covers.
 func (c *statusCommand) firstPage(ctx context.Context, r *command.Client, query url.Values) (*wire.Things, clusterState, error) {
 	body, header, err := c.callFresh(ctx, r, query)
-	if c.everywhere && clientsdk.CodeOf(err) == wire.CodeForbidden { // even a list of all namespaces is requested in one
+	if c.everywhere && errors.Is(err, wire.CodeForbidden) { // even a list of all namespaces is requested in one
 		if token := tryGet[wire.Access](ctx, r, wire.PathAccess, nil).Token; token != nil && len(token.Namespaces) > 0 {
 			c.NS = token.Namespaces[0]
 			query.Set("ns", c.NS)
@@ -99,7 +101,7 @@ func (c *statusCommand) callFresh(ctx context.Context, r *command.Client, query 
 		defer cancel()
 
 		body, header, err := r.Call(brief, with(url.Values{"consistency": {"leader"}}))
-		if err == nil || brief.Err() == nil && (!clientsdk.IsRetryable(err) || clientsdk.IsUnreachable(err)) {
+		if err == nil || brief.Err() == nil && (!clientsdk.IsRetryable(err) || transport.IsUnreachable(err)) {
 			return body, header, err
 		}
 	}

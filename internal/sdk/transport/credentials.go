@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -22,10 +23,10 @@ import (
 	"unicode"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/lib/textfile"
+	"github.com/rollcall/rollcall/internal/sdk/callback"
 )
 
 const (
@@ -36,13 +37,12 @@ const (
 )
 
 // Credentials hold the endpoints, the token and the trusted authorities, and follow changes of their
-// files. They are safe for concurrent use after Load.
+// files. They are safe for concurrent use.
 type Credentials struct {
 	Endpoints []*url.URL
 	ca        *caFile // nil: the system's authorities
 	file      string  // "" if the token never changes
 	log       *slog.Logger
-	explain   func(err error, pinned bool) error
 	token     atomic.Pointer[BearerToken]
 
 	mu         sync.Mutex // guards the fields below, and is held while the file is read
@@ -58,24 +58,30 @@ type BearerToken struct {
 
 // CredentialsConfig says where the credentials come from.
 type CredentialsConfig struct {
-	Token, TokenFile string // at most one is set
-	CAFile           string // "" means the system's authorities
-
-	Endpoints func(pinned bool) ([]*url.URL, error) // pinned says that the token pins a CA
-	Explain   func(err error, pinned bool) error    // adds advice to a failed verification
-	Log       *slog.Logger
+	Endpoints        []string // as in clientsdk.Config
+	Token, TokenFile string
+	CAFile           string       // "" means the system's authorities
+	SkipCAFile       bool         // the client opens no connection itself, so CAFile need not exist
+	Log              *slog.Logger // nil logs nothing
 }
 
-// Load reads and checks the credentials.
-func (cr *Credentials) Load(c CredentialsConfig) error {
-	cr.log, cr.explain, cr.readAt = c.Log, c.Explain, time.Now()
+// LoadCredentials reads and checks the credentials.
+func LoadCredentials(c CredentialsConfig) (*Credentials, error) {
+	if c.Token != "" && c.TokenFile != "" {
+		return nil, errors.New("both a token and a token file are given: set only one of ROLLCALL_TOKEN and ROLLCALL_TOKEN_FILE")
+	}
+
+	cr := &Credentials{log: cmp.Or(c.Log, slog.New(slog.DiscardHandler)), readAt: time.Now()}
 	err := cr.read(c)
+	if err == nil {
+		return cr, nil
+	}
 
 	// The token may have been given in place of a path or an endpoint.
-	if err != nil && hideTokens(err.Error()) != err.Error() {
-		return errors.New(hideTokens(err.Error()))
+	if hidden := hideTokens(err.Error()); hidden != err.Error() {
+		return nil, errors.New(hidden)
 	}
-	return err
+	return nil, err
 }
 
 func (cr *Credentials) read(c CredentialsConfig) (err error) {
@@ -92,8 +98,11 @@ func (cr *Credentials) read(c CredentialsConfig) (err error) {
 		return err
 	}
 	cr.token.Store(token)
-	if cr.Endpoints, err = c.Endpoints(!token.pin.IsZero()); err != nil {
+	if cr.Endpoints, err = c.endpoints(!token.pin.IsZero()); err != nil {
 		return err
+	}
+	if c.SkipCAFile {
+		c.CAFile = ""
 	}
 	if cr.ca, err = openCAFile(c.CAFile, cr.log); err != nil {
 		return err
@@ -304,7 +313,7 @@ func (cr *Credentials) verifyChain(host string, chain []*x509.Certificate) error
 	if hasPinned {
 		err = pinErr
 	}
-	return cr.explain(err, !pin.IsZero())
+	return explainCertificate(err, !pin.IsZero())
 }
 
 // ticketRetry spaces the calls of Config.Ticket while they fail.

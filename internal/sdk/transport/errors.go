@@ -3,6 +3,7 @@ package transport
 import (
 	"bytes"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,14 +18,22 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// Package clientsdk exports and documents these errors.
+// ErrClosed is clientsdk.ErrClosed.
+var ErrClosed = errors.New("rollcall client is closed")
+
+// ErrTooLarge says that a response is larger than Config.MaxAnswer.
+var ErrTooLarge = errors.New("the response is too large")
+
+// Reasons why there is no TLS connection to an endpoint.
 var (
-	ErrClosed   = errors.New("rollcall client is closed")
-	ErrTooLarge = errors.New("the response is too large")
-	ErrNotHTTPS = errors.New("the node does not speak HTTPS")
+	ErrForeignCA       = errors.New("the certificate of the node is signed by a foreign CA")
+	ErrCertificateTime = errors.New("the certificate of the node is not valid at this time")
+	ErrNotHTTPS        = errors.New("the node does not speak HTTPS")
 )
 
-// NoAnswerError says that an endpoint gave no usable response.
+// NoAnswerError says that an endpoint gave no usable response: it could not be reached, the try
+// timed out, the connection broke, or the response does not come from a rollcall node. The request
+// may have taken effect, unless it was never sent.
 type NoAnswerError struct {
 	Endpoint string
 	Err      error
@@ -37,7 +46,7 @@ func (e *NoAnswerError) Error() string {
 // Unwrap returns the cause.
 func (e *NoAnswerError) Unwrap() error { return e.Err }
 
-// StatusError is a response with an error status but no problem.
+// StatusError is a response with an error status but no problem. Most likely it comes from a proxy.
 type StatusError struct {
 	Endpoint string
 	Status   int
@@ -66,6 +75,12 @@ func CodeOf(err error) wire.Code {
 		return p.Code
 	}
 	return ""
+}
+
+// IsNotFound reports whether the requested lease, message or other resource does not exist.
+func IsNotFound(err error) bool {
+	code := CodeOf(err)
+	return code == wire.CodeNotFound || code == wire.CodeLeaseNotFound || code == wire.CodeMessageNotFound
 }
 
 // IsDenied reports whether the token is missing, unknown or does not allow the request.
@@ -156,6 +171,24 @@ func explainDial(err error) error {
 	return err
 }
 
+// explainCertificate adds to the error of a verification what the user can do about it.
+func explainCertificate(err error, pinned bool) error {
+	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
+	switch {
+	case isInvalid && invalid.Reason == x509.Expired:
+		return fmt.Errorf("%w: check the clock of this machine, which shows %s, and the node's clock, or renew the node's --tls-cert (%w)",
+			ErrCertificateTime, time.Now().UTC().Format(time.RFC3339), err)
+	case isInvalid:
+		return err
+	case errors.As(err, new(x509.HostnameError)):
+		return fmt.Errorf("%w: use one of the certificate's names, or add this one to the node's --allowed-hosts or --tls-cert", err)
+	case pinned:
+		return fmt.Errorf("%w: the token belongs to another cluster, or the secret was replaced and the token needs rollcall token repin; for a certificate of your own CA set ROLLCALL_CACERT (%w)",
+			ErrForeignCA, err)
+	}
+	return fmt.Errorf("%w: set ROLLCALL_TOKEN to a token of this cluster, or ROLLCALL_CACERT to a file with its CA (%w)", ErrForeignCA, err)
+}
+
 const (
 	maxRetryAfter   = time.Minute // a longer Retry-After is cut to this
 	frameRetryAfter = time.Second // stands in for Retry-After on a session, which has no headers
@@ -201,25 +234,22 @@ func (n *Node) readProblem(res *http.Response, limit int64, explain func(error) 
 
 // WithRetryAfter returns the error for a problem of a node that asked for this pause.
 func WithRetryAfter(p *wire.Problem, pause time.Duration) error {
-	if p.Code == wire.CodeRateLimited || p.Code == wire.CodeQuotaExceeded {
-		return &limitError{p, pause}
+	if isLimit(p) {
+		p.RetryAfter = pause
 	}
 	return p
 }
 
-// limitError is a problem of a rate limit or a quota, with its Retry-After.
-type limitError struct {
-	*wire.Problem
-	pause time.Duration
+// isLimit reports whether a request was refused because of a rate limit or a quota.
+func isLimit(err error) bool {
+	return errors.Is(err, wire.CodeRateLimited) || errors.Is(err, wire.CodeQuotaExceeded)
 }
-
-func (e *limitError) Unwrap() error { return e.Problem }
 
 // RetryAfter returns how long to wait after a request was refused because of a rate limit or
 // a quota, at most a minute. It returns 0 for other errors.
 func RetryAfter(err error) time.Duration {
-	if limit, ok := errors.AsType[*limitError](err); ok {
-		return limit.pause
+	if p, ok := errors.AsType[*wire.Problem](err); ok {
+		return p.RetryAfter
 	}
 	return 0
 }
@@ -294,7 +324,7 @@ func (c *Client) ReportRefusal(work string, err error) {
 		return
 	case IsLockedOut(err):
 		message = "the cluster refuses the client; retrying"
-	case errors.As(err, new(*limitError)):
+	case isLimit(err):
 		message = "the client has reached a limit of the cluster; retrying"
 	case IsUntrusted(err) || errors.Is(err, ErrNotHTTPS):
 		message = "the client cannot verify a node; retrying"

@@ -14,8 +14,8 @@ import (
 
 	"github.com/gorilla/websocket"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
 	"github.com/rollcall/rollcall/internal/lib/transfer"
+	"github.com/rollcall/rollcall/internal/sdk/bootclock"
 )
 
 const (

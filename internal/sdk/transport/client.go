@@ -27,8 +27,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
+	"github.com/rollcall/rollcall/internal/sdk/bootclock"
 )
 
 // Config is what a Client needs from its owner. No field may change once a request was sent.

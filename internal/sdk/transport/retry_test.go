@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/bootclock"
 )
 
 // newSilentClient returns a client whose node accepts connections, and never sends a byte.
