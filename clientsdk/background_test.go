@@ -200,7 +200,7 @@ func TestHeartbeatAfterAFailedHealthCheckDoesNotWait(t *testing.T) {
 
 func TestContenderDoesNotWait(t *testing.T) {
 	overBoth(t, func(t *testing.T, b *bench, s *sessions) {
-		b.client.start(t.Context(), Registration{ID: "a", TTL: testTTL}, lockRequest{name: "l"})
+		b.client.startContender(t.Context(), lockRequest{name: "l", reg: &Registration{ID: "a", TTL: testTTL}})
 		pass(time.Minute)
 		if got := b.asked(s); len(got) == 0 || slices.Contains(got, true) {
 			t.Errorf("heartbeats that let the node wait: %v", got)

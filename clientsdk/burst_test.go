@@ -108,7 +108,7 @@ func TestAShortLeaseIsRenewedBeforeManyLongOnes(t *testing.T) {
 		c := b.dialGated(t, 2, "http://n1")
 		var long []*Lease
 		for i := range 100 {
-			long = append(long, c.start(t.Context(), Registration{ID: fmt.Sprint("long-", i), TTL: time.Hour}, lockRequest{name: "never batched"}))
+			long = append(long, c.startContender(t.Context(), lockRequest{name: "never batched", reg: &Registration{ID: fmt.Sprint("long-", i), TTL: time.Hour}}))
 		}
 		short := c.Start(t.Context(), Registration{ID: "short", TTL: 2 * time.Second})
 		synctest.Wait()

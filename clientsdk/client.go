@@ -58,9 +58,6 @@ func New(config Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("rollcall client: %w", err)
 	}
-	if ns := config.ignoredNamespace; ns != "" {
-		config.mistakes.Warn("rollcall: the client ignores ROLLCALL_NS and uses the default namespace; call Config.WithEnvNamespace, or set Config.Namespace", EnvNamespace, ns)
-	}
 	config.Token = "" // so that printing the client does not show it
 	c := &Client{
 		config:     config,

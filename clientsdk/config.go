@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/defaultlog"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -143,36 +144,28 @@ type Config struct {
 	// their value from DefaultWarning and DefaultCritical.
 	Warning, Critical Thresholds
 
-	// Logger gets a line for each event that no caller is told about: a registration or a
-	// watch that has to wait, a refused token, a panic in a callback, and a callback that is
-	// too slow. With nil, only conflicts with ROLLCALL_NS and ROLLCALL_LOCK, and panics of an inbox's
-	// handler, are logged, to slog.Default.
+	// Logger gets what no caller is told, such as a lost lease. By default, warnings and errors go to
+	// [slog.Default], each warning at most once a minute.
 	Logger *slog.Logger
 
-	ignoredNamespace string       // ROLLCALL_NS as ConfigFromEnv found it, unless Namespace is set
-	enclosingLock    string       // ROLLCALL_LOCK as ConfigFromEnv found it
-	mistakes         *slog.Logger // Logger, or else slog.Default
+	enclosingLock string // ROLLCALL_LOCK as ConfigFromEnv found it
 }
 
-// ConfigFromEnv returns a configuration from the environment variables ROLLCALL_ADDR
-// (endpoints separated by commas), ROLLCALL_TOKEN, ROLLCALL_TOKEN_FILE and ROLLCALL_CACERT.
-// It does not check them; [New] does.
-//
-// Unlike the rollcall command, it does not take the namespace from ROLLCALL_NS:
-// [Config.WithEnvNamespace] does. A client that ignores the variable logs a warning and refuses locks.
+// ConfigFromEnv reads the variables that the rollcall command reads: ROLLCALL_ADDR, ROLLCALL_NS,
+// ROLLCALL_TOKEN, ROLLCALL_TOKEN_FILE and ROLLCALL_CACERT.
 func ConfigFromEnv() Config {
 	return Config{
 		Endpoints: transport.SplitList(os.Getenv(EnvAddr)),
+		Namespace: os.Getenv(EnvNamespace),
 		Token:     strings.TrimSpace(os.Getenv(EnvToken)),
 		TokenFile: os.Getenv(EnvTokenFile),
 		CACert:    os.Getenv(EnvCACert),
 
-		ignoredNamespace: os.Getenv(EnvNamespace),
-		enclosingLock:    os.Getenv("ROLLCALL_LOCK"),
+		enclosingLock: os.Getenv("ROLLCALL_LOCK"),
 	}
 }
 
-// WithEnvNamespace returns c with the namespace in ROLLCALL_NS, if that variable is set.
+// WithEnvNamespace applies ROLLCALL_NS, if it is set. [ConfigFromEnv] already does.
 func (c Config) WithEnvNamespace() Config {
 	c.Namespace = cmp.Or(os.Getenv(EnvNamespace), c.Namespace)
 	return c
@@ -180,14 +173,10 @@ func (c Config) WithEnvNamespace() Config {
 
 // withDefaults returns c with defaults in place of fields that are not set.
 func (c Config) withDefaults() Config {
-	if c.Namespace != "" || c.ignoredNamespace == wire.DefaultNS {
-		c.ignoredNamespace = ""
-	}
 	if c.Namespace == wire.DefaultNS {
 		c.Namespace = ""
 	}
-	c.mistakes = cmp.Or(c.Logger, slog.Default())
-	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	c.Logger = cmp.Or(c.Logger, defaultlog.New())
 	orDefault(&c.DialTimeout, 3*time.Second)
 	orDefault(&c.MaxConns, 256)
 	orDefault(&c.RequestTimeout, DefaultRequestTimeout)

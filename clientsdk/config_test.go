@@ -39,6 +39,15 @@ func TestConfigFromEnv(t *testing.T) {
 	}
 }
 
+func TestWithEnvNamespaceOverridesOnlyIfTheVariableIsSet(t *testing.T) {
+	for variable, want := range map[string]string{"shop": "shop", "": "own"} {
+		t.Setenv("ROLLCALL_NS", variable)
+		if got := (Config{Namespace: "own"}).WithEnvNamespace().Namespace; got != want {
+			t.Errorf("ROLLCALL_NS=%s: got %q, want %q", variable, got, want)
+		}
+	}
+}
+
 func TestDefaultEndpoint(t *testing.T) {
 	t.Setenv(EnvAddr, "")
 	c, err := New(ConfigFromEnv())

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"log/slog"
 	"net/http"
 	"os"
 	"time"
@@ -21,9 +20,7 @@ import (
 func Example() {
 	handler := http.NewServeMux()
 
-	config := clientsdk.ConfigFromEnv().WithEnvNamespace()
-	config.Logger = slog.Default() // says why a registration has to wait
-	client, err := clientsdk.New(config)
+	client, err := clientsdk.New(clientsdk.ConfigFromEnv())
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -59,7 +56,6 @@ func ExampleNew() {
 		Token:     os.Getenv("ROLLCALL_TOKEN"),
 		CACert:    "/etc/rollcall/ca.pem",
 		Retry:     clientsdk.Retry{Tries: 5},
-		Logger:    slog.Default(),
 	})
 	if err != nil {
 		log.Fatal(err)

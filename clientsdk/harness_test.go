@@ -173,7 +173,18 @@ func done(l *Lease) bool {
 
 func background() context.Context { return context.Background() }
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	slog.SetDefault(slog.New(slog.DiscardHandler))
+	goleak.VerifyTestMain(m)
+}
+
+// captureDefaultLog collects all that slog.Default gets until the test ends.
+func captureDefaultLog(t *testing.T) *syncBuffer {
+	logged, previous := new(syncBuffer), slog.Default()
+	slog.SetDefault(slog.New(slog.NewTextHandler(logged, &slog.HandlerOptions{Level: slog.LevelDebug})))
+	t.Cleanup(func() { slog.SetDefault(previous) })
+	return logged
+}
 
 // logTo replaces the logger of the client.
 func (b *bench) logTo(log *slog.Logger) { b.client.log, b.client.transport.Log = log, log }

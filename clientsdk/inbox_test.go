@@ -613,8 +613,7 @@ func TestInboxCountsNoTryAgainstAMessageThatItDidNotHandle(t *testing.T) {
 	for range testenv.Length(200, 1000) { // the end of the inbox races with the worker
 		bubble(t, func(t *testing.T, b *bench) {
 			var unwell atomic.Bool
-			ctx, stop := context.WithCancel(t.Context())
-			l, err := b.client.Register(ctx, Registration{ID: "web-1", TTL: testTTL, Health: func(context.Context) error {
+			l, err := b.client.Register(t.Context(), Registration{ID: "web-1", TTL: testTTL, Health: func(context.Context) error {
 				if unwell.Load() {
 					return errors.New("out of order")
 				}
@@ -632,7 +631,7 @@ func TestInboxCountsNoTryAgainstAMessageThatItDidNotHandle(t *testing.T) {
 			pass(2 * testTTL)
 			b.post(t, 1)
 			pass(time.Second)
-			stop()
+			l.cancel(context.Canceled)
 			<-ended
 			b.with(func(c *cluster) {
 				if m := c.mail["web-1"].messages[0]; m.Attempts > 0 {

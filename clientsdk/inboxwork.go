@@ -100,7 +100,7 @@ func (b *inbox) handleMessages(ctx context.Context) {
 		}
 
 		// No caller gets the value of a panic, and the nack leaves it out, so it is always logged.
-		err := callback.Run(b.client.config.mistakes, "the inbox's handler", func() error {
+		err := callback.Run(b.client.log, "the inbox's handler", func() error {
 			r, err := newReceived(b.id, &m)
 			if err != nil {
 				return err

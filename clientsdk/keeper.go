@@ -34,6 +34,10 @@ type keeper struct {
 	leavesOnClose bool   // Registration.LeaveOnClose is set; never changes, so the session may read it
 	cleanUp       func() // called when the keeper has ended
 
+	// stopWaiting detaches the lease from the context of Start. It returns false if that has ended
+	// first. It is nil after the first grant.
+	stopWaiting func() bool
+
 	// Any goroutine may use these.
 	lost  atomic.Pointer[LostError]    // an event: the cluster has ended an epoch
 	late  atomic.Pointer[leaseRenewal] // an event: this heartbeat was acknowledged after its last try
@@ -134,8 +138,12 @@ func (k *keeper) keepLease() {
 	if last := k.lease.Status().Err; ctx.Err() != nil && !k.wasGranted && last != nil && !errors.Is(err, ErrLeft) {
 		err = fmt.Errorf("%w, before the lease was registered (%w)", err, last)
 	}
+	abandoned := k.lease.abandoned.Load()
+	if abandoned {
+		k.lease.markReleased()
+	}
 	k.finish(err)
-	k.giveBackUnanswered(err)
+	k.giveBackUnknown(err, abandoned)
 	k.cleanUp()
 }
 
@@ -149,17 +157,21 @@ func (k *keeper) checkHealth() {
 	k.keepLease()
 }
 
-// giveBackUnanswered gives back a grant that the cluster may have made although its answer
-// is missing. It does nothing after Leave, which does that itself.
-func (k *keeper) giveBackUnanswered(err error) {
-	if k.request == nil || k.request.Unsettled.Load() == 0 {
-		return
-	}
-	if h := k.lease.unreleased(); !errors.Is(err, ErrLeft) && h.request != nil {
-		h.epoch = 0 // do not give back a known epoch: it runs out after T
+// giveBackUnknown releases a grant of which the program does not know: one whose response is
+// missing, or that of an abandoned lease. It does nothing after Leave, which does that itself.
+func (k *keeper) giveBackUnknown(err error, abandoned bool) {
+	h := k.lease.unreleased()
+	switch {
+	case abandoned:
+		k.client.keepGivingBack(h)
+	case h.request != nil && !errors.Is(err, ErrLeft):
+		h.epoch = 0 // a known epoch is left to expire
 		k.client.keepGivingBack(h)
 	}
-	k.request.Running.Wait()
+
+	if k.request != nil && k.request.Unsettled.Load() > 0 {
+		k.request.Running.Wait()
+	}
 }
 
 // recordLoss reports that the cluster has ended the lease. If the lease is to be registered
@@ -173,6 +185,10 @@ func (k *keeper) recordLoss(ctx context.Context, gone *LostError) error {
 	queueCallback(k.lease, "OnLost", reg.OnLost, gone)
 	if gone.Final {
 		return gone
+	}
+
+	if reg.OnLost == nil && reg.OnState == nil {
+		k.client.transport.WarnRarely("a lease was lost, so the client registers it again", "id", gone.ID, "error", gone)
 	}
 	k.setState(Reconnecting, gone)
 	if gone.mayReclaim() {
@@ -268,7 +284,12 @@ func (k *keeper) setConnected() {
 
 // finish ends the lease with err, and closes everything that its user may wait for.
 func (k *keeper) finish(err error) {
+	if k.stopWaiting != nil {
+		k.stopWaiting()
+	}
 	k.watchEpochEnd(0)
+	k.warnOfEnd(err)
+
 	l := k.lease
 	k.setState(Disconnected, err)
 	close(l.states.Chan())
@@ -277,6 +298,24 @@ func (k *keeper) finish(err error) {
 	}
 	l.cancel(err)
 	l.end(err)
+}
+
+// warnOfEnd logs the end of the lease, unless the program has asked for it or is told of it.
+func (k *keeper) warnOfEnd(err error) {
+	l, reg := k.lease, k.lease.currentRegistration()
+	if l.endIsReturned.Load() || reg.OnState != nil {
+		return
+	}
+
+	_, lost := errors.AsType[*LostError](err)
+	switch {
+	case lost && reg.OnLost != nil && !l.abandoned.Load():
+	case !lost && (errors.Is(err, ErrLeft) || errors.Is(err, ErrClosed)):
+	case k.wasGranted:
+		k.client.transport.WarnRarely("a lease was lost for good", "id", l.ID(), "error", err)
+	default:
+		k.client.transport.WarnRarely("the client has given up on registering a lease", "id", l.ID(), "service", reg.Service, "error", err)
+	}
 }
 
 // recordRoundTrip adds one try to the statistics of the lease.
@@ -432,6 +471,14 @@ func (k *keeper) takeGrant(g *wire.Grant, sent bootclock.Instant) {
 	if k.lease.currentRegistration().Key != "" { // an earlier process may have got the grant
 		sent = sent.Add(-time.Duration(g.TTLMS-g.ExpiresInMS) * time.Millisecond)
 	}
+
+	// This comes first, so that a lease that was ever valid outlives the context of Start.
+	if k.stopWaiting != nil && !k.stopWaiting() {
+		<-k.lease.ctx.Done() // abandon is under way, and the open request leads to this grant
+		return
+	}
+	k.stopWaiting = nil
+
 	k.lease.denial.Store(nil)
 	k.lease.applyGrant(g, sent)
 	k.watchEpochEnd(g.Epoch)

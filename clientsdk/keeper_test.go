@@ -380,7 +380,9 @@ func TestSlowCallbackDoesNotCostTheLease(t *testing.T) {
 func TestALeaseEndsWithAContextThatNamesTheLossOfAnother(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		ctx, cancel := context.WithCancelCause(t.Context())
-		l := orPanic(b.client.Register(ctx, Registration{ID: "web-1", TTL: testTTL}))
+		b.all(func(n *modelNode) { n.down = true })
+		l := b.client.Start(ctx, Registration{ID: "web-1", TTL: testTTL})
+		pass(time.Second)
 
 		other := &LostError{ID: "other", cause: wire.CauseExpired}
 		cancel(other)

@@ -14,6 +14,8 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/holding"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -188,6 +190,8 @@ type Status struct {
 
 // Lease is a lease that the client keeps alive. It is safe for concurrent use.
 type Lease struct {
+	leaseShared
+
 	client    *Client
 	choice    pendingChoice           // Registration.OwnerStatus; never modified
 	lock      lockRequest             // for which lock the lease contends, if any
@@ -212,8 +216,10 @@ type Lease struct {
 	drain   atomic.Bool                           // the lease was drained, so drain it again after a new grant
 	denial  atomic.Pointer[transport.TokenDenial] // of a heartbeat since the last grant or renewal
 
-	givingBack   atomic.Bool // the lease was queued for its release in the background
-	panicAtStart string      // see panicSince
+	abandoned     atomic.Bool // see abandon
+	endIsReturned atomic.Bool // a running call reports the end of the lease, so that needs no warning
+	givingBack    atomic.Bool // the lease was queued for its release in the background
+	panicAtStart  string      // see panicSince
 
 	mu      sync.Mutex // guards the fields below
 	reg     Registration
@@ -237,49 +243,49 @@ type heldLease struct {
 	lost      *LostError // how the cluster has ended the lease; nil if it has not
 }
 
-// Register registers a lease and returns when it is held. From then on the client keeps it
-// alive until ctx ends. It does not give up when nodes fail, when the cluster has no
-// quorum, or when T has passed without an answer. The lease ends earlier only with
-// [Lease.Leave] or [Client.Close], or if another process takes the id over or gives it back,
-// or an operator evicts it. In these last cases, Registration.Reclaim registers it again.
+// Register registers a lease and returns when it is granted. ctx bounds only that wait. The client
+// then renews the lease through any outage, and registers it again after an expiry, until
+// [Lease.Leave] or [Client.Close]. Defer Leave: a lease that expires counts as a death. The lease
+// also ends if somebody else takes its id, releases it or evicts it.
 //
-// Register fails if ctx ends before the lease is held. Then the error has the cause of
-// ctx's end and the last failure. Register also fails if the first grant is refused for
-// good: with a *wire.Problem if a field or the token is wrong, or if the id of an exclusive
-// registration is alive; or with another error if the certificate of an endpoint is not
-// trusted. If nodes cannot be reached or have no leader, Register goes on with the next
-// endpoint. [Client.Start] does the same without waiting.
-//
-// When ctx ends, the lease is not given back. It expires after T, as if the process had
-// died. [Lease.Leave] can still give it back. If the answer to a registration is missing at
-// that time, the client gives back that grant in the background.
+// Register retries while the cluster is unreachable. It fails if ctx ends, or if a field, the token
+// or a node's certificate is refused. A failed call leaves no lease behind.
 func (c *Client) Register(ctx context.Context, reg Registration) (*Lease, error) {
-	l := c.Start(ctx, reg)
+	l := c.newLease(ctx, reg)
+	l.endIsReturned.Store(true)
+	l.start(ctx)
+
 	select {
 	case <-l.ready:
+		l.endIsReturned.Store(false)
 		return l, nil
 	case <-l.Done():
-		return nil, l.Err()
+	case <-ctx.Done():
+		l.abandon(context.Cause(ctx)) // also after a grant, because the caller gets no lease to leave
+		<-l.Done()
 	}
+	return nil, l.Err()
 }
 
-// Start begins to register a lease and returns at once, in state Connecting. Otherwise it
-// does the same as [Client.Register]. If the first grant is refused for good, Done is
-// closed and Err returns the refusal.
+// Start is [Client.Register] in the background. If ctx ends before the first grant, or that is
+// refused, the lease ends and [Lease.Err] says why.
 func (c *Client) Start(ctx context.Context, reg Registration) *Lease {
-	return c.start(ctx, reg, lockRequest{})
+	l := c.newLease(ctx, reg)
+	l.start(ctx)
+	return l
 }
 
-func (c *Client) start(ctx context.Context, reg Registration, lock lockRequest) *Lease {
+// newLease returns a lease that is not started yet. It takes only the values of ctx.
+func (c *Client) newLease(ctx context.Context, reg Registration) *Lease {
 	if c.checkUsable() == errNotMade {
 		c = newUnusable()
 	}
-	ctx, cancel := c.untilClosed(ctx)
+	values := context.WithoutCancel(ctx)
+	ctx, cancel := c.untilClosed(values)
 	reg = reg.clone()
 	reg.Address, reg.Port = splitAddress(reg.Address, reg.Port)
 	l := &Lease{
 		client: c,
-		lock:   lock,
 		choice: c.newChoice(wire.StatusChoice{Status: reg.OwnerStatus}),
 		ctx:    ctx,
 		cancel: cancel,
@@ -290,19 +296,35 @@ func (c *Client) start(ctx context.Context, reg Registration, lock lockRequest) 
 
 		panicAtStart: currentPanic(),
 	}
-	l.kept, l.end = context.WithCancelCause(context.WithoutCancel(ctx))
+	l.kept, l.end = context.WithCancelCause(values)
+	l.leaseShared = private.NewField[holding.Lease](leaseInternals{l})
+	l.family = sync.OnceValue(func() *family { return startFamily(l) })
+	l.keeper = newKeeper(l)
+	return l
+}
+
+// start begins to keep the lease. If wait ends before the first grant, the lease is abandoned.
+func (l *Lease) start(wait context.Context) {
+	c, k, reg := l.client, l.keeper, &l.reg
 	if reg.OnState != nil || reg.OnLost != nil || reg.OnQuality != nil {
 		l.startCallbacks()
 	}
-	l.family = sync.OnceValue(func() *family { return startFamily(l) })
-	k := newKeeper(l)
-	l.keeper = k
-	if reg.LeaveOnClose != 0 && c.session == nil && ctx.Err() == nil {
+
+	k.stopWaiting = context.AfterFunc(wait, func() { l.abandon(context.Cause(wait)) })
+	switch {
+	case wait.Err() != nil:
+		k.finish(context.Cause(wait))
+	case reg.LeaveOnClose != 0 && c.session == nil:
 		k.finish(invalidField("leave_on_close_ms", "Registration.LeaveOnClose needs Config.Session"))
-	} else if !k.start() {
+	case !k.start():
 		k.finish(cmp.Or(context.Cause(c.base), ErrClosed)) // Close may just have begun
 	}
-	return l
+}
+
+// abandon ends a lease for which the caller has stopped waiting. The keeper releases any grant.
+func (l *Lease) abandon(cause error) {
+	l.abandoned.Store(true)
+	l.cancel(cause)
 }
 
 // newUnusable returns a closed client whose leases end with errNotMade.
@@ -441,6 +463,14 @@ func (l *Lease) markEnded(why *LostError) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.hold.ended, l.hold.lost = true, why
+	l.changed.Broadcast()
+}
+
+// markReleased notes that the epoch is being released.
+func (l *Lease) markReleased() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.hold.ended = true
 	l.changed.Broadcast()
 }
 

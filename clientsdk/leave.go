@@ -39,10 +39,7 @@ func (l *Lease) Leave(ctx context.Context) (*wire.Certificate, error) {
 	case <-l.Done():
 	case <-ctx.Done():
 	}
-	l.mu.Lock()
-	l.hold.ended = true
-	l.changed.Broadcast()
-	l.mu.Unlock()
+	l.markReleased()
 	if ctx.Err() != nil {
 		l.giveBackLater()
 		return nil, context.Cause(ctx)

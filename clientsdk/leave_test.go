@@ -154,6 +154,9 @@ func midGrant(t *testing.T, f func(t *testing.T, b *bench, l *Lease, stop contex
 							}
 							pass(50 * time.Millisecond)
 						}
+						if stage != "first" { // the context of Start has no effect after the first grant
+							stop = func() { l.cancel(context.Canceled) }
+						}
 						f(t, b, l, stop)
 					})
 				})

@@ -434,15 +434,6 @@ func checkLockName(name string) error {
 	return nil
 }
 
-// checkLockNamespace fails if rollcall lock would use a different namespace in the same
-// environment. The program and the command would each hold a lock, and both would run.
-func (c *Client) checkLockNamespace() error {
-	if c == nil || c.config.ignoredNamespace == "" {
-		return nil
-	}
-	return invalidField("ns", fmt.Sprintf("ROLLCALL_NS is %q, which ConfigFromEnv does not apply: set Config.Namespace, or call Config.WithEnvNamespace", c.config.ignoredNamespace))
-}
-
 func (r *lockRequest) checkHolds() error {
 	if d := min(r.minHold, r.maxHold); d < 0 {
 		return invalidField("hold", fmt.Sprintf("LockMinHold or LockMaxHold is %v: want 0 or more", d))

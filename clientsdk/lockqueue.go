@@ -36,10 +36,10 @@ func (c *Client) acquire(ctx, parent context.Context, r lockRequest) (*Lock, err
 	ctx, stop := c.untilSelfBlocked(ctx, &r)
 	defer stop()
 	r.deadline, _ = ctx.Deadline()
-	err := cmp.Or(c.checkLockNamespace(), checkLockName(r.name), r.checkMargin(r.reg.TTL), r.checkHolds(), context.Cause(ctx))
+	err := cmp.Or(checkLockName(r.name), r.checkMargin(r.reg.TTL), r.checkHolds(), context.Cause(ctx))
 	for err == nil {
 		r.reg.ID = lockname.NewID(r.key, hostname(), r.perRequest)
-		w := lockWaiter{lease: c.start(context.WithoutCancel(ctx), *r.reg, r)}
+		w := lockWaiter{lease: c.startContender(ctx, r)}
 		if err = w.wait(ctx); err == nil {
 			holder.Store(newLock(parent, w.lease))
 			return holder.Load(), nil
@@ -57,6 +57,15 @@ func (c *Client) acquire(ctx, parent context.Context, r lockRequest) (*Lock, err
 		return nil, fmt.Errorf("%w: %w", ErrLocked, err)
 	}
 	return nil, fmt.Errorf("acquire lock %.100s: %w", r.name, err)
+}
+
+// startContender starts the lease of a waiter. It outlives ctx, because the waiter leaves by itself.
+func (c *Client) startContender(ctx context.Context, r lockRequest) *Lease {
+	l := c.newLease(ctx, *r.reg)
+	l.lock = r
+	l.endIsReturned.Store(true)
+	l.start(context.Background())
+	return l
 }
 
 // lostLock returns the lock of that name that the client has lost and still renews, or nil.
@@ -138,7 +147,7 @@ func (w *lockWaiter) awaitTurn(ctx context.Context) error {
 		return nil
 	}
 	if name := w.lease.lock.name; name == c.config.enclosingLock {
-		c.config.mistakes.Warn("rollcall: this program waits for the lock under which rollcall lock runs it; locks are not reentrant, so take it only once", "lock", name)
+		c.log.Warn("this program waits for the lock under which rollcall lock runs it; locks are not reentrant, so take it only once", "lock", name)
 	}
 
 	front, leave := c.lockLines.join(w.lease.lock.key, h.epoch, w.lease.lock.limit)

@@ -289,13 +289,13 @@ func contend(t *testing.T, b *bench, s *sessions, chance *rand.Rand) {
 		i := chance.IntN(len(holders))
 		switch h := holders[i]; {
 		case h == nil:
-			ctx, stop := context.WithCancel(t.Context())
 			c := b.dial(t, endpoints...)
 			if s != nil {
 				s.join(t, c)
 			}
 			reg := Registration{ID: "lock", TTL: ttl, Exclusive: true, Reclaim: chance.IntN(2) == 0}
-			holders[i] = &holder{c, c.Start(ctx, reg), stop}
+			l := c.Start(t.Context(), reg)
+			holders[i] = &holder{c, l, func() { l.cancel(context.Canceled) }}
 		case chance.IntN(8) == 0:
 			ctx, cancel := context.WithTimeout(t.Context(), some(part))
 			_, _ = h.lease.Leave(ctx)

@@ -27,8 +27,7 @@ func TestPanicsOfHandlersDoNotCount(t *testing.T) {
 
 func TestAPanicOfAnInboxHandlerIsLoggedWithoutALogger(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
-		var logged strings.Builder
-		b.client.config.mistakes = slog.New(slog.NewTextHandler(&logged, nil)) // in place of slog.Default
+		logged := captureDefaultLog(t)
 
 		lease := b.register(t, nil)
 		b.post(t, 1)

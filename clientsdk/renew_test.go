@@ -362,30 +362,6 @@ func TestLossesThatEndIt(t *testing.T) {
 	}
 }
 
-func TestContextEndsTheKeeping(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
-		ctx, cancel := context.WithCancelCause(t.Context())
-		l, err := b.client.Register(ctx, Registration{ID: "web-1", TTL: testTTL})
-		if err != nil {
-			t.Fatal(err)
-		}
-		stop := errors.New("enough")
-		cancel(stop)
-		synctest.Wait()
-		if !done(l) || !errors.Is(l.Err(), stop) || !l.Valid() || l.Status().State != Disconnected {
-			t.Fatalf("done %v, %v, valid %v, %v", done(l), l.Err(), l.Valid(), l.Status())
-		}
-		pass(testTTL - 1)
-		if !l.Valid() {
-			t.Error("not given back, so it is held until T has passed")
-		}
-		pass(2)
-		if l.Valid() {
-			t.Error("still valid after T")
-		}
-	})
-}
-
 func TestRegisterTellsWhatItWaitsFor(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		var lines bytes.Buffer

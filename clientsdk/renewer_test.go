@@ -562,7 +562,7 @@ func TestLeaveDoesNotWaitForABatch(t *testing.T) {
 
 func TestALockIsNeverPartOfABatch(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
-		contender := b.client.start(t.Context(), Registration{ID: "contender", TTL: testTTL}, lockRequest{name: "job", key: "job"})
+		contender := b.client.startContender(t.Context(), lockRequest{name: "job", key: "job", reg: &Registration{ID: "contender", TTL: testTTL}})
 		b.registerMany(t, 20, nil)
 		pass(testTTL / 2)
 		if batches, singles := b.renewals(nil); batches != 1 || singles != 1 || b.lease(contender.ID()).seq != 1 {

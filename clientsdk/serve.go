@@ -173,7 +173,7 @@ func (s *serving) register(ctx context.Context) {
 	if addr, ok := s.listener.Addr().(*net.TCPAddr); ok {
 		host, port := splitAddress(reg.Address, reg.Port)
 		if reg.Address == "" {
-			host = addr.IP.String() // Start replaces one like 0.0.0.0
+			host = addr.IP.String() // newLease drops one like 0.0.0.0
 		}
 		reg.Address, reg.Port = host, cmp.Or(port, addr.Port)
 	}
@@ -187,7 +187,10 @@ func (s *serving) register(ctx context.Context) {
 			return check(ctx)
 		}
 	}
-	s.lease = s.client.Start(ctx, reg)
+
+	s.lease = s.client.newLease(ctx, reg)
+	s.lease.endIsReturned.Store(true)
+	s.lease.start(ctx)
 }
 
 func (s *serving) serve(ctx context.Context) error {
@@ -237,7 +240,7 @@ func (s *serving) shutDown(ctx context.Context) {
 	s.stopRegistering()
 
 	if err := s.server.Shutdown(ctx); err != nil && ctx.Err() != nil {
-		s.client.config.mistakes.Warn("rollcall: the server aborts the requests that are still running; ServeShutdownTimeout gives them more time")
+		s.client.log.Warn("the server aborts the requests that are still running; ServeShutdownTimeout gives them more time")
 		_ = s.server.Close()
 	}
 }

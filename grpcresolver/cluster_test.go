@@ -149,6 +149,7 @@ func followService(t *testing.T, c *clustertest.Cluster) {
 	config := clientsdk.Config{Endpoints: c.Addrs(), Token: c.AdminToken}
 	admin, reader := config, config
 	admin.Namespace = "shop"
+	reader.Namespace = "staging" // that of the target wins
 	client, err := clientsdk.New(admin)
 	must(t, err)
 	defer client.Close()

@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/sdk/callback"
+	"github.com/rollcall/rollcall/internal/sdk/defaultlog"
 	"go.etcd.io/bbolt"
 )
 
@@ -79,7 +80,7 @@ type Config struct {
 	OnSetAside func(Entry)
 
 	// Logger gets a line for each message that is set aside, for each panic, and one when
-	// messages have to wait because sending fails. nil: nothing is logged.
+	// messages have to wait because sending fails. The default is as for clientsdk.Config.Logger.
 	Logger *slog.Logger
 }
 
@@ -93,7 +94,7 @@ func (c Config) withDefaults() Config {
 	orDefault(&c.Parallel, 1)
 	orDefault(&c.Pause, 500*time.Millisecond)
 	orDefault(&c.MaxPause, 30*time.Second)
-	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	c.Logger = cmp.Or(c.Logger, defaultlog.New())
 	return c
 }
 

@@ -1,7 +1,6 @@
 package rollcalltest_test
 
 import (
-	"context"
 	"errors"
 	"testing"
 
@@ -12,14 +11,12 @@ import (
 func TestKeyStandsForOneEpoch(t *testing.T) {
 	s := rollcalltest.New(t)
 	reg := clientsdk.Registration{ID: "a", Exclusive: true, Key: "stored"}
-	ctx, crash := context.WithCancel(t.Context())
-	defer crash()
-	first, err := s.Client().Register(ctx, reg)
+	crashing := s.Client()
+	first, err := crashing.Register(t.Context(), reg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	crash()
-	<-first.Done()
+	crashing.Close()
 	second, err := s.Client().Register(t.Context(), reg)
 	if err != nil {
 		t.Fatal(err)

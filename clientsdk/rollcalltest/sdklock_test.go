@@ -187,37 +187,32 @@ func TestAcquireSaysWhyItFailed(t *testing.T) {
 	}
 }
 
-func TestLockIsRefusedInAnotherNamespaceThanTheCommandWouldUse(t *testing.T) {
+func TestLockIsTakenInTheNamespaceOfTheEnvironment(t *testing.T) {
 	s := rollcalltest.New(t)
 	t.Setenv("ROLLCALL_NS", "shop")
-	config := clientsdk.ConfigFromEnv()
-	if _, err := s.Client(config).Acquire(t.Context(), "job"); !errors.Is(err, wire.CodeInvalidRequest) {
-		t.Error(err)
+	lock := mustAcquire(t, s.Client(clientsdk.ConfigFromEnv()))
+
+	state, err := s.Client(clientsdk.Config{Namespace: "shop"}).LockState(t.Context(), "job")
+	if err != nil || len(state.Holders) != 1 || state.Holders[0].ID != lock.ID() {
+		t.Errorf("got %+v and %v, want the holder %s", state, err, lock.ID())
 	}
-	config.Namespace = "default"
-	mustAcquire(t, s.Client(config))
-	lock := mustAcquire(t, s.Client(config.WithEnvNamespace()))
-	if state, err := s.Client(clientsdk.Config{Namespace: "shop"}).LockState(t.Context(), "job"); err != nil || state.Holders[0].ID != lock.ID() {
-		t.Errorf("%+v, %v", state, err)
+
+	// A configuration that does not come from the environment stays in the default namespace.
+	if _, err := s.Client().TryAcquire(t.Context(), "job"); err != nil {
+		t.Errorf("got %v, want a free lock", err)
 	}
 }
 
-func TestConflictsWithTheEnvironmentAreLoggedWithoutALogger(t *testing.T) {
+func TestWaitingForTheEnclosingLockIsLoggedWithoutALogger(t *testing.T) {
 	s := rollcalltest.New(t)
 	logged := make(lines, 100)
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(logged)
 	t.Setenv("ROLLCALL_ADDR", s.URL)
-	t.Setenv("ROLLCALL_NS", "shop")
 	t.Setenv("ROLLCALL_LOCK", "job")
-	ignoring, _ := clientsdk.New(clientsdk.ConfigFromEnv())
-	defer ignoring.Close()
-	c, _ := clientsdk.New(clientsdk.ConfigFromEnv().WithEnvNamespace())
+	c, _ := clientsdk.New(clientsdk.ConfigFromEnv())
 	defer c.Close()
 	mustAcquire(t, c)
-	if len(logged) != 1 || !strings.Contains(<-logged, "ROLLCALL_NS=shop") {
-		t.Fatal("want one warning, about the ignored namespace")
-	}
 	go func() { _, _ = c.Acquire(t.Context(), "job") }()
 	if line := <-logged; !strings.Contains(line, "not reentrant") {
 		t.Error(line)

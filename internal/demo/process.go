@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"sync"
@@ -36,8 +37,10 @@ func newProcess(nodes *cluster, first int, ticket func(context.Context) (string,
 	for i := range nodeCount {
 		endpoints = append(endpoints, "http://"+nodes.members[(first+i)%nodeCount].id)
 	}
+
+	quiet := slog.New(slog.DiscardHandler) // the faults are the point of the demo
 	var err error
-	if p.sdk, err = clientsdk.New(clientsdk.Config{Endpoints: endpoints, Transport: p, Ticket: ticket}); err != nil {
+	if p.sdk, err = clientsdk.New(clientsdk.Config{Endpoints: endpoints, Transport: p, Ticket: ticket, Logger: quiet}); err != nil {
 		return nil, fmt.Errorf("make a client: %w", err)
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())

@@ -35,9 +35,6 @@ func drive(ctx context.Context, session bool, role, name string) error {
 	config := clientsdk.ConfigFromEnv()
 	config.Session, config.Logger = session, slog.Default()
 	config.RequestTimeout, _ = time.ParseDuration(os.Getenv("DRIVER_TIMEOUT_MS") + "ms") // 0 if it is not set
-	if role == "try" || role == "cron" || role == "serve" || role == "request" {
-		config = config.WithEnvNamespace()
-	}
 	if role == "command" {
 		config.Retry.Tries = 100 // the other clients retry until their timeout
 	}

@@ -81,7 +81,7 @@ if __name__ == "__main__":
 
 // runGoEnding is the main function of a program in goEndings.
 func runGoEnding(name string) {
-	client, err := clientsdk.New(clientsdk.ConfigFromEnv().WithEnvNamespace())
+	client, err := clientsdk.New(clientsdk.ConfigFromEnv())
 	if err != nil {
 		panic(err)
 	}

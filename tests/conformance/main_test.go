@@ -24,7 +24,7 @@
 //   - serve registers NAME with a TTL of a minute, holds the lock NAME for a moment, and closes its client.
 //   - request sends GET /v1/alive as a raw request.
 //
-// The last four roles use WithEnvNamespace in Go and connectFromEnv in JavaScript; with DRIVER_FROM_ENV, all roles use the latter.
+// The last four roles use connectFromEnv in JavaScript; with DRIVER_FROM_ENV, all roles do.
 // DRIVER_TIMEOUT_MS sets the client's timeout. With DRIVER_LINGER, the client stays open after the role, as in a server.
 //
 // TestEndings has its own programs, which end in every way that a client has to tell apart.
@@ -80,8 +80,8 @@ func findClients(t *testing.T) []client {
 	python, err := exec.Command("python3", "-c", "import sys; print(sys.executable)").Output()
 	must(t, err)
 	return []client{
-		{name: "go", command: []string{"/proc/self/exe", "driver", "http"}, idleDeviceBytes: 8000},
-		{name: "session", command: []string{"/proc/self/exe", "driver", "session"}, idleDeviceBytes: 8000},
+		{name: "go", command: []string{"/proc/self/exe", "driver", "http"}, alwaysReadsNamespace: true, idleDeviceBytes: 8000},
+		{name: "session", command: []string{"/proc/self/exe", "driver", "session"}, alwaysReadsNamespace: true, idleDeviceBytes: 8000},
 		{name: "python", command: []string{strings.TrimSpace(string(python)), "testdata/driver.py"}, alwaysReadsNamespace: true, idleDeviceBytes: 8000},
 		{name: "js", command: []string{"node", "testdata/driver.mjs"}, untimedLeases: true, idleDeviceBytes: 500},
 	}

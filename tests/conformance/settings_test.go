@@ -86,7 +86,7 @@ func freeName(t *trial) {
 	t.contend()
 }
 
-// releasedNamespace shows that ROLLCALL_NS does not move programs that use ConfigFromEnv or connect.
+// releasedNamespace shows that ROLLCALL_NS moves every client that reads the environment, and so not that of connect.
 func releasedNamespace(t *trial) {
 	t.env = []string{"ROLLCALL_NS=shop"}
 	t.start()

@@ -3,7 +3,6 @@
 package e2e_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -152,17 +151,12 @@ func carry(t *testing.T, config clientsdk.Config, id string) *carried {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	lease, err := client.Register(ctx, clientsdk.Registration{ID: id, Service: "carried", TTL: 10 * time.Second})
+	t.Cleanup(func() { client.Close() })
+
+	lease, err := client.Register(t.Context(), clientsdk.Registration{ID: id, Service: "carried", TTL: 10 * time.Second})
 	if err != nil {
-		cancel()
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		cancel()
-		<-lease.Done()
-		client.Close()
-	})
 	return &carried{lease: lease, epoch: lease.Epoch(), session: config.Session}
 }
 

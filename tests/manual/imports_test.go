@@ -44,7 +44,7 @@ raftstore/internal/election: raftstore/internal/*
 raftstore: registry raftstore/pages raftstore/internal/*
 gossip/gossiptest internal/peer/peertest:
 gossip: gossip/gossiptest
-internal/sdk/callback internal/sdk/bootclock internal/sdk/private:
+internal/sdk/callback internal/sdk/bootclock internal/sdk/private internal/sdk/defaultlog internal/sdk/holding:
 internal/sdk/transport: api/wire internal/sdk/callback internal/sdk/bootclock
 clientsdk: api/wire internal/sdk/*
 clientsdk/js:

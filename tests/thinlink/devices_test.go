@@ -99,7 +99,7 @@ func TestMain(m *testing.M) {
 }
 
 func runGoDevice(ctx context.Context, session bool) error {
-	config := clientsdk.ConfigFromEnv().WithEnvNamespace()
+	config := clientsdk.ConfigFromEnv()
 	config.Session = session
 	registration := clientsdk.Registration{ID: valve, Owner: valve}
 	if os.Getenv(envMetered) != "" {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"io"
 	"log"
-	"log/slog"
 	"net/http"
 	"os"
 	"time"
@@ -15,9 +14,7 @@ import (
 )
 
 func main() {
-	config := clientsdk.ConfigFromEnv().WithEnvNamespace()
-	config.Logger = slog.Default() // says so if the cluster is unreachable
-	client, err := clientsdk.New(config)
+	client, err := clientsdk.New(clientsdk.ConfigFromEnv())
 	if err != nil {
 		log.Fatal(err)
 	}

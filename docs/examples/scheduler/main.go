@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log"
-	"log/slog"
 	"os"
 	"os/signal"
 	"syscall"
@@ -17,9 +16,7 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	config := clientsdk.ConfigFromEnv().WithEnvNamespace()
-	config.Logger = slog.Default() // says so if the cluster is unreachable
-	client, err := clientsdk.New(config)
+	client, err := clientsdk.New(clientsdk.ConfigFromEnv())
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"log"
-	"log/slog"
 	"net/http"
 	"os"
 	"time"
@@ -14,9 +13,7 @@ import (
 )
 
 func main() {
-	config := clientsdk.ConfigFromEnv().WithEnvNamespace()
-	config.Logger = slog.Default() // says why the registration has to wait
-	client, err := clientsdk.New(config)
+	client, err := clientsdk.New(clientsdk.ConfigFromEnv())
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -24,7 +24,7 @@ import (
 
 func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	id, err := run(ctx, clientsdk.ConfigFromEnv().WithEnvNamespace(), os.Stdout)
+	id, err := run(ctx, clientsdk.ConfigFromEnv(), os.Stdout)
 	cancel()
 	if err != nil {
 		log.Fatal(err)

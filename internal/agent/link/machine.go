@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/internal/lib/textfile"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -120,11 +121,7 @@ func (m *machine) acquire(ctx context.Context) (*clientsdk.Lease, error) {
 		m.newSeed()
 	}
 	for fresh := false; ; {
-		lease := m.config.Client.Start(ctx, clientsdk.Registration{
-			ID: m.id, Service: catalog.AgentService, TTL: m.config.TTL, Exclusive: true, Key: m.key(), Continues: m.epoch, Health: m.checkHealth,
-			Meta: m.meta.get(),
-		})
-		err := m.awaitGrant(lease)
+		lease, err := m.register(ctx)
 		switch {
 		case err == nil && !fresh && lease.TTL() != m.config.TTL.Truncate(time.Millisecond): // an epoch keeps its TTL
 			m.leave(ctx, lease)
@@ -146,18 +143,31 @@ func (m *machine) acquire(ctx context.Context) (*clientsdk.Lease, error) {
 	}
 }
 
-func (m *machine) awaitGrant(lease *clientsdk.Lease) error {
+// register starts a lease, and waits for its grant. It returns the lease also with an error. When ctx
+// ends, the renewals stop without a release, because another agent may continue the epoch.
+func (m *machine) register(ctx context.Context) (*clientsdk.Lease, error) {
+	granted := make(chan struct{})
+	noteGrant := sync.OnceFunc(func() { close(granted) })
+	lease := m.config.Client.Start(context.WithoutCancel(ctx), clientsdk.Registration{
+		ID: m.id, Service: catalog.AgentService, TTL: m.config.TTL, Exclusive: true, Key: m.key(), Continues: m.epoch, Health: m.checkHealth,
+		Meta: m.meta.get(),
+		OnState: func(s clientsdk.Status) {
+			if s.State == clientsdk.Connected {
+				noteGrant()
+			}
+		},
+	})
+	detach := context.AfterFunc(ctx, func() { private.Of(lease).Stop(context.Cause(ctx)) })
+	context.AfterFunc(lease.Context(), func() { detach() })
+
 	report := time.NewTicker(5 * time.Second)
 	defer report.Stop()
 	for {
 		select {
-		case status, open := <-lease.States():
-			if !open {
-				return lease.Err()
-			}
-			if status.State == clientsdk.Connected {
-				return nil
-			}
+		case <-granted:
+			return lease, nil
+		case <-lease.Done():
+			return lease, lease.Err()
 		case <-report.C:
 			m.log.warn("the agent cannot register its machine; retrying", "", lease.Status().Err)
 		}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -28,6 +29,8 @@ type Client struct{ *clientsdk.Client }
 
 // NewClient returns a client that the caller must close. A wrong configuration is a usage error.
 func NewClient(config clientsdk.Config) (*Client, error) {
+	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler)) // a command reports its errors itself
+
 	client, err := clientsdk.New(config)
 	if err != nil {
 		return nil, exit.WithCode(exit.Usage, cmp.Or(errors.Unwrap(err), err)) // without the SDK's prefix

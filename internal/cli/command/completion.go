@@ -61,7 +61,7 @@ func CompleteFirst(names func(r *Client, cmd *cobra.Command, begin string) []str
 		if len(args) > 0 {
 			return nil, noFiles
 		}
-		config := clientsdk.ConfigFromEnv().WithEnvNamespace()
+		config := clientsdk.ConfigFromEnv()
 		if cmd.Flags().Changed("addr") {
 			config.Endpoints, _ = cmd.Flags().GetStringSlice("addr")
 		}

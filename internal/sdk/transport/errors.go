@@ -313,7 +313,7 @@ func (d *Denials) IsFinal(c *Client, err error, admitted, begun bool) bool {
 
 // maxReportSubjects exceeds the number of different messages of WarnRarely, so that
 // Client.refusals forgets none.
-const maxReportSubjects = 8
+const maxReportSubjects = 16
 
 // ReportRefusal logs err if it is a refusal that needs somebody to act. It is for work in the
 // background, whose errors no caller gets.
@@ -336,7 +336,12 @@ func (c *Client) ReportRefusal(work string, err error) {
 
 // WarnRarely logs a warning, unless the same message was logged within reportEvery.
 func (c *Client) WarnRarely(message string, args ...any) {
-	if _, due := c.refusals.Allow(message); due {
-		c.Log.Warn(message, args...)
+	suppressed, due := c.refusals.Allow(message)
+	if !due {
+		return
 	}
+	if suppressed > 0 {
+		args = append(args, "suppressed", suppressed)
+	}
+	c.Log.Warn(message, args...)
 }

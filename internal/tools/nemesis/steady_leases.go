@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"strconv"
 	"sync"
@@ -215,7 +216,7 @@ const sdkLeaseService = "carried"
 // lease must never end either.
 func (f *fleet) keepSDKLease(ctx context.Context, i int) {
 	id, ttl, session := fmt.Sprint("carried-", i), steadyTTLs[i%len(steadyTTLs)], i%2 == 0
-	client, err := clientsdk.New(clientsdk.Config{Endpoints: f.nodes, Session: session})
+	client, err := clientsdk.New(clientsdk.Config{Endpoints: f.nodes, Session: session, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		f.ledger.addFinding(stuck, "%s: %v", id, err)
 		return

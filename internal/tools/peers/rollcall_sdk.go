@@ -8,6 +8,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -25,6 +26,7 @@ var (
 // connect gives a client all nodes, as users do. It picks one of them at random.
 func (r *rollcall) connect(config clientsdk.Config) (*clientsdk.Client, error) {
 	config.Endpoints = r.cluster.Endpoints()
+	config.Logger = slog.New(slog.DiscardHandler) // the workloads kill nodes, and count the failures themselves
 	return clientsdk.New(config)
 }
 

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"log"
-	"log/slog"
 	"net/http"
 	"os"
 	"sync"
@@ -33,9 +32,7 @@ type holder struct {
 
 // hold listens once it has its leases and its lock. A request for /finish ends the writes.
 func hold() error {
-	config := clientsdk.ConfigFromEnv()
-	config.Logger = slog.Default()
-	client, err := clientsdk.New(config)
+	client, err := clientsdk.New(clientsdk.ConfigFromEnv())
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 func main() {
-	client, err := clientsdk.New(clientsdk.ConfigFromEnv().WithEnvNamespace())
+	client, err := clientsdk.New(clientsdk.ConfigFromEnv())
 	if err != nil {
 		log.Fatal(err)
 	}
