@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -75,14 +76,14 @@ func TestPushThatTheSDKDiscardsIsNoRedelivery(t *testing.T) {
 		return count
 	}
 	ack := func() int {
-		done, err := sdk.Ack(ctx, "a", wire.Ack{UpTo: sent.Offset})
+		done, err := admin.New(sdk).Ack(ctx, "a", wire.Ack{UpTo: sent.Offset})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return done.Acked
 	}
 	pushes := awaitPush(0)
-	if _, err := sdk.Nack(ctx, "a", wire.Nack{IDs: []string{sent.ID}}); err != nil {
+	if _, err := admin.New(sdk).Nack(ctx, "a", wire.Nack{IDs: []string{sent.ID}}); err != nil {
 		t.Fatal(err)
 	}
 	n.pass(time.Second)
@@ -90,7 +91,7 @@ func TestPushThatTheSDKDiscardsIsNoRedelivery(t *testing.T) {
 	if ack()+ack() != 0 { // the first may overtake the push, the second cannot
 		t.Fatal("the message ended although the program has not seen it again")
 	}
-	if _, err := sdk.Messages(ctx, "a", clientsdk.MessagesQuery{}); err != nil {
+	if _, err := admin.New(sdk).Messages(ctx, "a", admin.MessagesQuery{}); err != nil {
 		t.Fatal(err)
 	}
 	if ack() != 1 {

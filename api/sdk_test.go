@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 )
 
 // TestTheSDKSpeaksAsTheServerDoes runs the SDK against this server, over HTTP
@@ -60,7 +61,7 @@ func TestTheSDKSpeaksAsTheServerDoes(t *testing.T) {
 
 			sdkMail(ctx, t, n, sdk, lease)
 
-			if _, err := sdk.Evict(ctx, "web-1"); err != nil {
+			if _, err := admin.New(sdk).Evict(ctx, "web-1"); err != nil {
 				t.Fatal(err)
 			}
 			if gone := <-lost; !errors.Is(gone, clientsdk.ErrEvicted) || gone.Certificate.Epoch != granted.Epoch || !gone.Final {
@@ -73,7 +74,7 @@ func TestTheSDKSpeaksAsTheServerDoes(t *testing.T) {
 			if !slices.Equal(kinds, []string{"updated", "evicted"}) {
 				t.Errorf("heard %q", kinds)
 			}
-			history, err := sdk.History(ctx, "web-1", 2)
+			history, err := admin.New(sdk).History(ctx, "web-1", 2)
 			if err != nil || len(history) != 2 || history[0].Type != "evicted" || history[1].Type != "updated" {
 				t.Errorf("%+v, %v", history, err)
 			}
@@ -136,7 +137,7 @@ func sdkMail(ctx context.Context, t *testing.T, n *node, sdk *clientsdk.Client, 
 		}
 	}
 	for {
-		box, err := sdk.Mailbox(ctx, "web-1")
+		box, err := admin.New(sdk).Mailbox(ctx, "web-1")
 		if err != nil || box.LastOffset != messages+1 || box.Dead != 0 {
 			t.Fatalf("%+v, %v", box, err)
 		}
@@ -148,7 +149,7 @@ func sdkMail(ctx context.Context, t *testing.T, n *node, sdk *clientsdk.Client, 
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		t.Errorf("the inbox ended with %v", err)
 	}
-	if state, err := sdk.MessageState(ctx, "web-1", id); err != nil || state.State != "acked" {
+	if state, err := admin.New(sdk).MessageState(ctx, "web-1", id); err != nil || state.State != "acked" {
 		t.Errorf("%+v, %v", state, err)
 	}
 }

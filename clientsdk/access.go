@@ -8,6 +8,7 @@ import (
 	"net/url"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -33,63 +34,23 @@ func (c *Client) CreateToken(ctx context.Context, token wire.NewToken) (wire.Cre
 	return created, err
 }
 
-// Tokens lists the tokens of the cluster, without their texts. It needs the role admin.
-func (c *Client) Tokens(ctx context.Context) ([]wire.Token, error) {
-	var list wire.Tokens
-	_, _, err := c.Do(ctx, http.MethodGet, wire.PathTokens, nil, nil, &list)
-	return list.Tokens, err
-}
-
-// RevokeToken revokes the token with this id. It needs the role admin.
-func (c *Client) RevokeToken(ctx context.Context, id string) error {
-	if !wire.IsTokenID(id) { // it may be a whole token, which must not get into a URL or an error
-		return invalidField("id", "this is not the id of a token: rollcall token list shows the ids")
-	}
-	_, _, err := c.Do(ctx, http.MethodDelete, wire.PathTokens+"/"+id, nil, nil, nil)
-	return err
-}
-
-// Access returns what the client's token may do, and whether the node that answers requires
-// tokens.
-func (c *Client) Access(ctx context.Context) (wire.Access, error) {
-	var access wire.Access
-	_, _, err := c.Do(ctx, http.MethodGet, wire.PathAccess, nil, nil, &access)
-	return access, err
-}
-
-// UnsecuredClients lists the clients that come in plain text or without a token to the node
-// that answers. It needs the role operator.
-func (c *Client) UnsecuredClients(ctx context.Context) (wire.UnsecuredClients, error) {
-	var clients wire.UnsecuredClients
-	_, _, err := c.Do(ctx, http.MethodGet, wire.PathUnsecured, nil, nil, &clients)
-	return clients, err
-}
-
 // AddTicketKey registers a public key that verifies the tickets of the client's namespace. Adding
 // the same key again is no error. It needs the role admin.
 //
 // A text that is not a public key, such as a private one, is refused without being sent.
 func (c *Client) AddTicketKey(ctx context.Context, key wire.NewTicketKey) (added wire.TicketKey, err error) {
 	if _, _, err := wire.ParseTicketKey(key.PublicKey); err != nil {
-		return added, invalidField("public_key", err.Error())
+		return added, call.InvalidField("public_key", err.Error())
 	}
 	_, _, err = c.Do(ctx, http.MethodPost, wire.PathTicketKeys, c.transport.WithNamespace(wire.PathLeases, nil), key, &added)
 	return added, err
-}
-
-// TicketKeys lists the keys of all namespaces that the client's token covers, revoked ones
-// included. It needs the role admin.
-func (c *Client) TicketKeys(ctx context.Context) ([]wire.TicketKey, error) {
-	var list wire.TicketKeys
-	_, _, err := c.Do(ctx, http.MethodGet, wire.PathTicketKeys, nil, nil, &list)
-	return list.Keys, err
 }
 
 // RevokeTicketKey revokes the key with this id for good, and so all tickets that it verifies. It
 // needs the role admin.
 func (c *Client) RevokeTicketKey(ctx context.Context, id string) (revoked wire.TicketKey, err error) {
 	if !wire.IsTokenID(id) {
-		return revoked, invalidField("id", "this is not the id of a ticket key: rollcall ticket-key list shows the ids")
+		return revoked, call.InvalidField("id", "this is not the id of a ticket key: rollcall ticket-key list shows the ids")
 	}
 	_, _, err = c.Do(ctx, http.MethodDelete, wire.PathTicketKeys+"/"+id, nil, nil, &revoked)
 	return revoked, err

@@ -156,7 +156,7 @@ func TestOnlyScheduledHeartbeatsWait(t *testing.T) {
 		"short sleep": {func(b *bench, _ *Lease) { b.suspend(testTTL / 10) }, []bool{false, true}},
 		"long sleep":  {func(b *bench, _ *Lease) { b.suspend(testTTL / 2) }, []bool{false, true}},
 		"Heartbeat": {func(b *bench, l *Lease) {
-			_, _ = b.client.Heartbeat(background(), l.ID(), wire.Heartbeat{Epoch: l.Epoch()})
+			_, _ = b.client.heartbeat(background(), l.ID(), wire.Heartbeat{Epoch: l.Epoch()})
 		}, []bool{false, true}},
 	} {
 		bubble(t, func(t *testing.T, b *bench) {

@@ -43,7 +43,7 @@ func BenchmarkHeartbeat(b *testing.B) {
 	c := newParroted(b, saysRenewed)
 	b.ReportAllocs()
 	for seq := uint64(1); b.Loop(); seq++ {
-		if _, err := c.Heartbeat(b.Context(), "web-1", wire.Heartbeat{Epoch: 4711, Seq: seq}); err != nil {
+		if _, err := c.heartbeat(b.Context(), "web-1", wire.Heartbeat{Epoch: 4711, Seq: seq}); err != nil {
 			b.Fatal(err)
 		}
 	}

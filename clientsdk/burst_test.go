@@ -85,7 +85,7 @@ func TestRenewalsAndReleasesPassOtherCalls(t *testing.T) {
 		failures := atOnce(500, grantOn(t.Context(), c))
 
 		began := time.Now()
-		_, renewErr := c.Heartbeat(t.Context(), "own", wire.Heartbeat{Epoch: own.Epoch, Seq: 1})
+		_, renewErr := c.heartbeat(t.Context(), "own", wire.Heartbeat{Epoch: own.Epoch, Seq: 1})
 		_, releaseErr := c.Release(t.Context(), "own", own.Epoch)
 		if err := errors.Join(renewErr, releaseErr); err != nil || time.Since(began) > 2*lag {
 			t.Errorf("a renewal and a release took %v: %v", time.Since(began), err)
@@ -192,7 +192,7 @@ func TestAFloodOfRenewalsDoesNotStarveOtherCalls(t *testing.T) {
 		b.all(func(n *modelNode) { n.lag = lag })
 		c, began := b.dialGated(t, 8, "http://n1"), time.Now()
 		failures := atOnce(1000, func(id string) error {
-			_, err := c.Heartbeat(t.Context(), id, wire.Heartbeat{Epoch: 1, Seq: 1})
+			_, err := c.heartbeat(t.Context(), id, wire.Heartbeat{Epoch: 1, Seq: 1})
 			return err
 		})
 
@@ -223,7 +223,7 @@ func TestOnlyAFewPollsConnectAtATime(t *testing.T) {
 			near, far := net.Pipe()
 			return near, far.Close()
 		}
-		_, _ = c.Cluster(first) // gets a connection, although no response
+		_, _ = c.readCluster(first) // gets a connection, although no response
 		if _, release := polls.acquire(t.Context(), time.Minute); release == nil {
 			t.Error("a poll that has its connection holds up the next one")
 		}

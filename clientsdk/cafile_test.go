@@ -35,7 +35,7 @@ func TestCAFileIsReloaded(t *testing.T) {
 		if err := os.WriteFile(path, []byte(step.content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Cluster(t.Context()); !errors.Is(err, step.want) {
+		if _, err := c.readCluster(t.Context()); !errors.Is(err, step.want) {
 			t.Errorf("%s: got %v, want %v", step.name, err, step.want)
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/sdk/callback"
 )
 
 // A callback can call runtime.Goexit, as t.Fatal does. That ends only this call and is
@@ -93,19 +92,6 @@ func TestAGatewayOutlivesOnResults(t *testing.T) {
 			t.Errorf("%d calls for 3 beats", calls.Load())
 		}
 	})
-}
-
-func TestProbesMayEndTheirGoroutine(t *testing.T) {
-	exits := func(context.Context) error { runtime.Goexit(); return nil }
-	well := func(context.Context) error { return nil }
-	if err := Any(exits, well)(t.Context()); err != nil {
-		t.Error(err)
-	}
-	for _, probe := range []Probe{All(exits, well), Any(exits)} {
-		if err := probe(t.Context()); !errors.Is(err, callback.ErrGoexit) {
-			t.Errorf("got %v", err)
-		}
-	}
 }
 
 func TestALeaseOutlivesItsTransportsGoroutine(t *testing.T) {

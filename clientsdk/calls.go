@@ -1,7 +1,6 @@
 package clientsdk
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -13,39 +12,38 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // ReadOption says how a read is answered.
 type ReadOption func(*readOptions)
 
-type readOptions struct {
-	query  url.Values
-	origin *Origin
-}
-
-// Leader asks for the data of the leader.
-func Leader(r *readOptions) { r.query.Set(transport.ParamConsistency, "leader") }
+type readOptions = call.Options
 
 // Linearizable asks for data that is current when the node receives the request: a quorum
 // confirms it.
-func Linearizable(r *readOptions) { r.query.Set(transport.ParamConsistency, "linearizable") }
+func Linearizable(r *readOptions) { r.Query.Set(transport.ParamConsistency, "linearizable") }
 
 // AtLeast asks for data that includes this revision, for example that of an earlier write.
 // The node waits up to 5 s for the revision.
 func AtLeast(revision uint64) ReadOption {
-	return func(r *readOptions) { r.query.Set(transport.ParamMinRevision, strconv.FormatUint(revision, 10)) }
+	return func(r *readOptions) { r.Query.Set(transport.ParamMinRevision, strconv.FormatUint(revision, 10)) }
 }
 
 // NotOlder refuses data that is older than d. The read then fails with an error for which
 // IsTooStale is true.
 func NotOlder(d time.Duration) ReadOption {
-	return func(r *readOptions) { r.query.Set(transport.ParamMaxStale, strconv.FormatInt(d.Milliseconds(), 10)) }
+	return func(r *readOptions) { r.Query.Set(transport.ParamMaxStale, strconv.FormatInt(d.Milliseconds(), 10)) }
 }
 
 // From stores in origin which node answered, and how old its data may be.
 func From(origin *Origin) ReadOption {
-	return func(r *readOptions) { r.origin = origin }
+	return func(r *readOptions) {
+		if origin != nil {
+			r.OnHeader = func(h http.Header) { *origin = originOf(h) }
+		}
+	}
 }
 
 // Origin describes the node that gave an answer, and the data that it used.
@@ -66,55 +64,6 @@ func originOf(h http.Header) Origin {
 
 // StalenessUnknown is the staleness of a node that has not heard of a leader yet.
 const StalenessUnknown = time.Duration(1<<63 - 1)
-
-// readJSON sends a GET request and decodes the answer as a T.
-func readJSON[T any](ctx context.Context, c *Client, path string, query url.Values, how []ReadOption) (*T, error) {
-	return callJSON[T](ctx, c, transport.Call{Method: http.MethodGet, Path: path, Query: query, Repeat: true}, nil, how...)
-}
-
-// callJSON sends a call and decodes the response as a T. Names are escaped, so an empty part of
-// the path is a missing id.
-func callJSON[T any](ctx context.Context, c *Client, k transport.Call, body any, how ...ReadOption) (*T, error) {
-	if strings.HasSuffix(k.Path, "/") || strings.Contains(k.Path, "//") {
-		return nil, errNoID
-	}
-	r := readOptions{query: k.Query}
-	for _, option := range how {
-		option(&r)
-	}
-
-	out := new(T)
-	_, header, err := c.sendCall(ctx, k, body, out)
-	if err != nil {
-		return nil, err
-	}
-	if r.origin != nil {
-		*r.origin = originOf(header)
-	}
-	return out, nil
-}
-
-// History returns the events of an id over all its epochs, the newest first. It returns at
-// most limit events; 0 means 100. It asks for more than 1000 events in several requests.
-func (c *Client) History(ctx context.Context, id string, limit int, how ...ReadOption) ([]wire.Event, error) {
-	if limit <= 0 {
-		limit = wire.DefaultLimit
-	}
-	var events []wire.Event
-	query := url.Values{}
-	for {
-		query.Set("limit", strconv.Itoa(min(limit-len(events), wire.MaxLimit)))
-		page, err := readJSON[wire.HistoryPage](ctx, c, leasePath(id)+"/history", query, how)
-		if err != nil {
-			return nil, err
-		}
-		events = append(events, page.Events...)
-		if page.NextCursor == "" || len(events) >= limit {
-			return events, nil
-		}
-		query.Set("cursor", page.NextCursor)
-	}
-}
 
 // Query selects the leases to list. The zero value selects all leases that are alive,
 // draining or held.
@@ -181,52 +130,10 @@ func (c *Client) AliveAll(ctx context.Context, q Query, how ...ReadOption) iter.
 	})
 }
 
-// Services returns the number of live leases of each service.
-func (c *Client) Services(ctx context.Context, how ...ReadOption) ([]wire.Service, error) {
-	return collect(readPages(ctx, c, wire.PathServices, Query{}, how, func(p *wire.ServicesPage) ([]wire.Service, string) {
-		return p.Services, p.NextCursor
-	}))
-}
-
 // Lease returns one lease. If the lease has ended, it has a certificate, as long as the
 // cluster keeps that.
 func (c *Client) Lease(ctx context.Context, id string, how ...ReadOption) (*wire.Lease, error) {
-	return readJSON[wire.Lease](ctx, c, leasePath(id), url.Values{}, how)
-}
-
-// readPages iterates over the items of a list. items returns those of a page, and the next cursor.
-func readPages[P, T any](ctx context.Context, c *Client, path string, q Query, how []ReadOption, items func(*P) ([]T, string)) iter.Seq2[T, error] {
-	q.Limit = cmp.Or(q.Limit, wire.MaxLimit)
-	return func(yield func(T, error) bool) {
-		for {
-			page, err := readJSON[P](ctx, c, path, q.values(), how)
-			if err != nil {
-				yield(*new(T), err)
-				return
-			}
-
-			some, next := items(page)
-			for _, item := range some {
-				if !yield(item, nil) {
-					return
-				}
-			}
-			if q.Cursor = next; next == "" {
-				return
-			}
-		}
-	}
-}
-
-// collect returns all items, or the first error.
-func collect[T any](items iter.Seq2[T, error]) (all []T, _ error) {
-	for item, err := range items {
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, item)
-	}
-	return all, nil
+	return readJSON[wire.Lease](ctx, c, call.LeasePath(id), url.Values{}, how)
 }
 
 // The calls below send one request each and keep no lease alive. They are retried as
@@ -252,7 +159,7 @@ func (c *Client) Grant(ctx context.Context, id string, reg wire.Registration, o 
 
 func grantCall(id string, o GrantOptions) transport.Call {
 	k := transport.Call{
-		Method: http.MethodPut, Path: leasePath(id), Header: http.Header{}, Repeat: o.Key != "",
+		Method: http.MethodPut, Path: call.LeasePath(id), Header: http.Header{}, Repeat: o.Key != "",
 		Op: wire.OpRegister, About: id,
 	}
 	if id == "" {
@@ -267,15 +174,15 @@ func grantCall(id string, o GrantOptions) transport.Call {
 	return k
 }
 
-// Heartbeat renews a lease once. Sending the same seq again does no harm and does not
+// heartbeat renews a lease once. Sending the same seq again does no harm and does not
 // extend the lease.
-func (c *Client) Heartbeat(ctx context.Context, id string, beat wire.Heartbeat) (*wire.Renewed, error) {
+func (c *Client) heartbeat(ctx context.Context, id string, beat wire.Heartbeat) (*wire.Renewed, error) {
 	return callJSON[wire.Renewed](ctx, c, heartbeatCall(id), beat)
 }
 
 func heartbeatCall(id string) transport.Call {
 	return transport.Call{
-		Method: http.MethodPost, Path: leasePath(id) + "/heartbeat", Repeat: true,
+		Method: http.MethodPost, Path: call.LeasePath(id) + "/heartbeat", Repeat: true,
 		Op: wire.OpHeartbeat, About: id, Priority: transport.ForRenewal,
 	}
 }
@@ -304,21 +211,15 @@ func (c *Client) release(ctx context.Context, k transport.Call, epoch uint64, fa
 
 func releaseCall(id string, epoch uint64) transport.Call {
 	return transport.Call{
-		Method: http.MethodDelete, Path: leasePath(id), Query: url.Values{"epoch": {strconv.FormatUint(epoch, 10)}},
+		Method: http.MethodDelete, Path: call.LeasePath(id), Query: url.Values{"epoch": {strconv.FormatUint(epoch, 10)}},
 		Repeat: true, Priority: transport.ForRelease, Op: wire.OpLeave, About: id, Fields: fmt.Appendf(nil, `{"epoch":%d}`, epoch),
 	}
 }
 
-// Evict ends the lease of an id, whatever its epoch. It is meant for operators.
-func (c *Client) Evict(ctx context.Context, id string) (*wire.Certificate, error) {
-	k := transport.Call{Method: http.MethodDelete, Path: leasePath(id), Query: url.Values{"evict": {"true"}}}
-	return callJSON[wire.Certificate](ctx, c, k, nil)
-}
-
-// Patch changes the fields that the patch sets, and returns the lease.
-func (c *Client) Patch(ctx context.Context, id string, patch wire.Patch) (*wire.Lease, error) {
+// patch changes the fields that the patch sets, and returns the lease.
+func (c *Client) patch(ctx context.Context, id string, patch wire.Patch) (*wire.Lease, error) {
 	patch = splitPatch(patch)
-	k := transport.Call{Method: http.MethodPatch, Path: leasePath(id), Op: wire.OpUpdate, About: id}
+	k := transport.Call{Method: http.MethodPatch, Path: call.LeasePath(id), Op: wire.OpUpdate, About: id}
 	if patch.Choice != nil && patch.Choice.Status != "" && c.checkUsable() == nil {
 		choice := c.newChoice(*patch.Choice)
 		patch.Choice = choice.toWire(c.clock)
@@ -329,53 +230,6 @@ func (c *Client) Patch(ctx context.Context, id string, patch wire.Patch) (*wire.
 	}
 	return callJSON[wire.Lease](ctx, c, k, patch)
 }
-
-// Drain marks the lease with this epoch as draining.
-func (c *Client) Drain(ctx context.Context, id string, epoch uint64) (*wire.Lease, error) {
-	return c.Patch(ctx, id, wire.Patch{Epoch: epoch, State: new(stateDraining)})
-}
-
-// Cluster returns the state of the cluster, as the node that answers sees it.
-func (c *Client) Cluster(ctx context.Context) (*wire.Cluster, error) {
-	k := transport.Call{Method: http.MethodGet, Path: wire.PathCluster, Repeat: true}
-	return callJSON[wire.Cluster](ctx, c, k, nil)
-}
-
-// RemoveNode removes a node from the cluster.
-func (c *Client) RemoveNode(ctx context.Context, id string) error {
-	if id == "" {
-		return errNoID
-	}
-	k := transport.Call{Method: http.MethodDelete, Path: wire.PathCluster + "/nodes/" + url.PathEscape(id), Repeat: true}
-	_, _, err := c.sendCall(ctx, k, nil, nil)
-	return err
-}
-
-// Transfer makes another voter the leader.
-func (c *Client) Transfer(ctx context.Context) error {
-	_, _, err := c.sendCall(ctx, transport.Call{Method: http.MethodPost, Path: wire.PathCluster + "/transfer"}, nil, nil)
-	return err
-}
-
-// TransferTo makes the node with that id the leader. It fails if that is no voter or does
-// not answer.
-func (c *Client) TransferTo(ctx context.Context, node string) error {
-	if node == "" {
-		return errNoID
-	}
-	k := transport.Call{Method: http.MethodPost, Path: wire.PathCluster + "/transfer", Query: url.Values{"to": {node}}}
-	_, _, err := c.sendCall(ctx, k, nil, nil)
-	return err
-}
-
-// ReleaseHeld ends the hold on overdue leases of the client's namespace, or of one of its
-// services, so that they expire like others. For a while, no leases are held there again.
-func (c *Client) ReleaseHeld(ctx context.Context, service string) (*wire.Released, error) {
-	k := transport.Call{Method: http.MethodPost, Path: wire.PathRelease, Query: Query{Service: service}.values(), Repeat: true}
-	return callJSON[wire.Released](ctx, c, k, nil)
-}
-
-var errNoID = invalidField("id", "the id is empty")
 
 const (
 	stateDraining   = "draining"
@@ -413,7 +267,7 @@ type PingOptions struct {
 //
 // A ping whose result is unknown is sent again, so a failure may be recorded twice.
 func (c *Client) Ping(ctx context.Context, id string, o PingOptions) (*wire.Lease, error) {
-	return sendPing[wire.Lease](ctx, c, id, leasePath(id)+"/ping", o, nil)
+	return sendPing[wire.Lease](ctx, c, id, call.LeasePath(id)+"/ping", o, nil)
 }
 
 // ReportRun records the start or the end of a run. The end also counts as a ping. If run.Once is

@@ -3,19 +3,18 @@ package clientsdk
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -69,7 +68,7 @@ func TestQuestionsAreSpelledAsInTheContract(t *testing.T) {
 		if want := (Origin{"n1", "n1", 4720, 12 * time.Millisecond, "local"}); from != want {
 			t.Errorf("from %+v, want %+v", from, want)
 		}
-		if _, err := b.client.Lease(t.Context(), "a~b:c@d", Leader); !transport.IsNotFound(err) {
+		if _, err := b.client.Lease(t.Context(), "a~b:c@d", call.Leader); !transport.IsNotFound(err) {
 			t.Errorf("got %v", err)
 		}
 		if asked.Path != "/v1/leases/a~b:c@d" || asked.RawQuery != "consistency=leader" {
@@ -96,10 +95,9 @@ func TestNamespaceGoesWhereItBelongs(t *testing.T) {
 		defer c.Close()
 		_, _ = c.Alive(t.Context(), Query{})
 		_, _, _ = c.Do(t.Context(), "GET", "/v1/alive", url.Values{"ns": {"other"}}, nil, nil)
-		_, _ = c.Cluster(t.Context())
-		_, _ = c.ReleaseHeld(t.Context(), "web")
+		_, _ = c.readCluster(t.Context())
 		_, _, _ = c.Do(t.Context(), "GET", "/readyz", nil, nil, nil)
-		want := []string{"/v1/alive?ns=acme", "/v1/alive?ns=other", "/v1/cluster?", "/v1/cluster/release?ns=acme&service=web", "/readyz?"}
+		want := []string{"/v1/alive?ns=acme", "/v1/alive?ns=other", "/v1/cluster?", "/readyz?"}
 		if !slices.Equal(asked, want) {
 			t.Errorf("asked %v, want %v", asked, want)
 		}
@@ -190,21 +188,18 @@ func TestCallsByHand(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r, err := c.Heartbeat(ctx, "web-1", wire.Heartbeat{Epoch: grant.Epoch, Seq: 1}); err != nil || r.Seq != 1 {
+		if r, err := c.heartbeat(ctx, "web-1", wire.Heartbeat{Epoch: grant.Epoch, Seq: 1}); err != nil || r.Seq != 1 {
 			t.Errorf("heartbeat: %+v, %v", r, err)
 		}
-		if l, err := c.Drain(ctx, "web-1", grant.Epoch); err != nil || l.State != "draining" {
-			t.Errorf("drain: %+v, %v", l, err)
-		}
-		if cert, err := c.Evict(ctx, "web-1"); err != nil || cert.Cause != wire.CauseEvicted {
+		if cert, err := c.evict(ctx, "web-1"); err != nil || cert.Cause != wire.CauseEvicted {
 			t.Errorf("evict: %+v, %v", cert, err)
 		}
 		if _, err := c.Release(ctx, "web-1", grant.Epoch); !errors.Is(err, wire.CodeLeaseEnded) {
 			t.Errorf("release: %v", err)
 		}
 		for name, err := range map[string]error{
-			"evict": second(c.Evict(ctx, "")), "lease": second(c.Lease(ctx, "")), "patch": second(c.Drain(ctx, "", 1)),
-			"heartbeat": second(c.Heartbeat(ctx, "", wire.Heartbeat{})), "node": c.RemoveNode(ctx, ""), "transfer": c.TransferTo(ctx, ""),
+			"lease": second(c.Lease(ctx, "")), "patch": second(c.patch(ctx, "", wire.Patch{Epoch: 1})),
+			"heartbeat": second(c.heartbeat(ctx, "", wire.Heartbeat{})),
 		} {
 			if !errors.Is(err, wire.CodeInvalidRequest) {
 				t.Errorf("%s of nobody: %v", name, err)
@@ -220,7 +215,7 @@ func TestThePastIsAskedAsInTheContract(t *testing.T) {
 	var asked *url.URL
 	node := func(w http.ResponseWriter, r *http.Request) {
 		asked = r.URL
-		respond(w, 200, wire.HistoryPage{Events: []wire.Event{{Revision: 9, Type: "left"}, {Revision: 3, Type: "registered"}}})
+		respond(w, 200, wire.AlivePage{})
 	}
 	inBubble(t, node, func(t *testing.T, c *Client) {
 		at := time.Date(2026, 11, 22, 11, 0, 0, 500_000_000, time.FixedZone("CET", 3600))
@@ -229,33 +224,6 @@ func TestThePastIsAskedAsInTheContract(t *testing.T) {
 		}
 		if _, err := c.Alive(t.Context(), Query{AtRevision: 47}); err != nil || asked.RawQuery != "at_revision=47" {
 			t.Errorf("asked %s, %v", asked.RawQuery, err)
-		}
-		events, err := c.History(t.Context(), "web-1", 7, Leader)
-		if err != nil || len(events) != 2 || events[0].Revision != 9 {
-			t.Errorf("%+v, %v", events, err)
-		}
-		if asked.Path != "/v1/leases/web-1/history" || asked.RawQuery != "consistency=leader&limit=7" {
-			t.Errorf("asked %s", asked)
-		}
-		if _, err := c.History(t.Context(), "", 0); !errors.Is(err, wire.CodeInvalidRequest) {
-			t.Errorf("of nobody: %v", err)
-		}
-	})
-}
-
-// TestHistoryOfSeveralPages: History reads pages until it has as many events as were asked
-// for.
-func TestHistoryOfSeveralPages(t *testing.T) {
-	var asked []string
-	node := func(w http.ResponseWriter, r *http.Request) {
-		asked = append(asked, r.URL.RawQuery)
-		limit, _ := strconv.Atoi(r.URL.Query().Get("limit"))
-		respond(w, 200, wire.HistoryPage{Events: make([]wire.Event, limit), NextCursor: fmt.Sprint("page", len(asked))})
-	}
-	inBubble(t, node, func(t *testing.T, c *Client) {
-		events, err := c.History(t.Context(), "web-1", 2500)
-		if err != nil || len(events) != 2500 || !slices.Equal(asked, []string{"limit=1000", "cursor=page1&limit=1000", "cursor=page2&limit=500"}) {
-			t.Errorf("%d events by %q, %v", len(events), asked, err)
 		}
 	})
 }
@@ -278,12 +246,12 @@ func TestBulkGoesToWhoeverIsThere(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	body := &Body{Media: wire.TypeBackup, Size: int64(len(large)), Open: func() (io.Reader, error) { return strings.NewReader(large), nil }}
+	body := &call.Body{Media: wire.TypeBackup, Size: int64(len(large)), Open: func() (io.Reader, error) { return strings.NewReader(large), nil }}
 	for _, way := range []struct {
 		method string
-		body   *Body
+		body   *call.Body
 	}{{http.MethodGet, nil}, {http.MethodPost, body}} {
-		answer, _, err := c.Bulk(context.Background(), way.method, wire.PathSnapshot, nil, way.body)
+		answer, _, err := (caller{c}).Bulk(context.Background(), way.method, wire.PathSnapshot, nil, way.body)
 		if err != nil {
 			t.Fatalf("%s: %v", way.method, err)
 		}
@@ -314,11 +282,11 @@ func TestBulkTellsWhatTheNodeSaid(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	body := &Body{Media: wire.TypeBackup, Open: func() (io.Reader, error) { return strings.NewReader(""), nil }}
-	if _, _, err := c.Bulk(context.Background(), http.MethodPost, wire.PathRestore, nil, body); !errors.Is(err, wire.CodeInvalidRequest) {
+	body := &call.Body{Media: wire.TypeBackup, Open: func() (io.Reader, error) { return strings.NewReader(""), nil }}
+	if _, _, err := (caller{c}).Bulk(context.Background(), http.MethodPost, wire.PathRestore, nil, body); !errors.Is(err, wire.CodeInvalidRequest) {
 		t.Errorf("refused with %v", err)
 	}
-	answer, _, err := c.Bulk(context.Background(), http.MethodGet, wire.PathSnapshot, nil, nil)
+	answer, _, err := (caller{c}).Bulk(context.Background(), http.MethodGet, wire.PathSnapshot, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

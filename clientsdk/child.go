@@ -155,7 +155,7 @@ func (c *Child) Update(ctx context.Context, patch wire.Patch) (*wire.Lease, erro
 		return nil, ErrNotHeld
 	}
 	patch = splitPatch(patch)
-	lease, err := c.family.parent.client.Patch(ctx, c.id, patch)
+	lease, err := c.family.parent.client.patch(ctx, c.id, patch)
 	if err != nil {
 		c.noteLoss(patch.Epoch, err)
 		return nil, err
@@ -178,7 +178,7 @@ func (c *Child) Renew(ctx context.Context) error {
 	c.seq++
 	beat.Seq = c.seq
 	c.family.mu.Unlock()
-	_, err := c.family.parent.client.Heartbeat(ctx, c.id, beat)
+	_, err := c.family.parent.client.heartbeat(ctx, c.id, beat)
 	c.noteLoss(beat.Epoch, err)
 	return err
 }

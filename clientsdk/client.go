@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -17,12 +16,16 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/call"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // Client sends requests to one cluster, over any of its nodes. [New] makes a Client. It is
 // safe for concurrent use, and one Client is enough for a process.
 type Client struct {
+	sharedCaller
+
 	config    Config
 	transport *transport.Client
 	clock     bootclock.Clock
@@ -66,6 +69,7 @@ func New(config Config) (*Client, error) {
 		log:        config.Logger,
 		ownAddress: addressTowards,
 	}
+	c.sharedCaller = private.NewField[call.Caller](caller{c})
 	c.base, c.stop = context.WithCancelCause(context.Background())
 
 	c.transport, err = transport.New(transport.Config{
@@ -255,42 +259,4 @@ func (c *Client) sendCall(ctx context.Context, k transport.Call, body, out any) 
 
 	r, err := c.transport.Send(ctx, k, out)
 	return r.Body, r.Header, err
-}
-
-// Body is the body of a [Client.Bulk] request. It may be larger than the memory.
-type Body struct {
-	Media string // media type
-	Size  int64  // in bytes
-	// Open returns a reader at the beginning of the body. It is called once for each try.
-	Open func() (io.Reader, error)
-}
-
-// Bulk sends one request whose body or answer is too large for Do, such as a backup.
-// Config.RequestTimeout does not apply: Bulk may take as long as ctx allows.
-//
-// The caller reads the body of the answer and closes it. Reading fails with
-// io.ErrUnexpectedEOF if the body was cut off, and with a *NoAnswerError if nothing arrives
-// for 45 s.
-//
-// Bulk tries each endpoint at most once. It goes on to the next one after a GET without an
-// answer, or if the request certainly had no effect. It returns the same errors as Do.
-func (c *Client) Bulk(ctx context.Context, method, path string, query url.Values, body *Body) (io.ReadCloser, http.Header, error) {
-	if err := c.checkUsable(); err != nil {
-		return nil, nil, err
-	}
-	return c.transport.Bulk(ctx, transport.Call{Method: method, Path: path, Query: query}, body.applyTo)
-}
-
-func (b *Body) applyTo(req *http.Request) error {
-	if b == nil {
-		req.Header.Set("Accept", "*/*")
-		return nil
-	}
-	r, err := b.Open()
-	if err != nil {
-		return fmt.Errorf("read the request body: %w", err)
-	}
-	req.Body, req.ContentLength = io.NopCloser(r), b.Size
-	req.Header.Set("Content-Type", b.Media)
-	return nil
 }

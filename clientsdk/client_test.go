@@ -11,43 +11,31 @@ import (
 
 // calls has all methods of a client that return an error.
 var calls = map[string]func(context.Context, *Client) error{
-	"Ack":      func(ctx context.Context, c *Client) error { return errorOf(c.Ack(ctx, "a", wire.Ack{})) },
+	"Ack":      func(ctx context.Context, c *Client) error { return errorOf((caller{c}).Ack(ctx, "a", wire.Ack{})) },
 	"Alive":    func(ctx context.Context, c *Client) error { return errorOf(c.Alive(ctx, Query{})) },
 	"AliveAll": func(ctx context.Context, c *Client) error { return lastOf(c.AliveAll(ctx, Query{})) },
 	"Bulk": func(ctx context.Context, c *Client) error {
-		_, _, err := c.Bulk(ctx, http.MethodGet, "/v1/alive", nil, nil)
+		_, _, err := (caller{c}).Bulk(ctx, http.MethodGet, "/v1/alive", nil, nil)
 		return err
 	},
-	"Cluster":     func(ctx context.Context, c *Client) error { return errorOf(c.Cluster(ctx)) },
-	"DeadLetters": func(ctx context.Context, c *Client) error { return lastOf(c.DeadLetters(ctx, "a")) },
 	"Do": func(ctx context.Context, c *Client) error {
 		_, _, err := c.Do(ctx, http.MethodGet, "/v1/alive", nil, nil, nil)
 		return err
 	},
-	"Drain": func(ctx context.Context, c *Client) error { return errorOf(c.Drain(ctx, "a", 7)) },
-	"Evict": func(ctx context.Context, c *Client) error { return errorOf(c.Evict(ctx, "a")) },
 	"Grant": func(ctx context.Context, c *Client) error {
 		return errorOf(c.Grant(ctx, "a", wire.Registration{}, GrantOptions{}))
 	},
-	"Heartbeat": func(ctx context.Context, c *Client) error { return errorOf(c.Heartbeat(ctx, "a", wire.Heartbeat{})) },
-	"History":   func(ctx context.Context, c *Client) error { return errorOf(c.History(ctx, "a", 0)) },
+	"Heartbeat": func(ctx context.Context, c *Client) error { return errorOf(c.heartbeat(ctx, "a", wire.Heartbeat{})) },
 	"Inbox": func(ctx context.Context, c *Client) error {
 		return c.Inbox(ctx, c.Start(ctx, Registration{}), InboxConfig{}, nil)
 	},
-	"Lease":        func(ctx context.Context, c *Client) error { return errorOf(c.Lease(ctx, "a")) },
-	"Mailbox":      func(ctx context.Context, c *Client) error { return errorOf(c.Mailbox(ctx, "a")) },
-	"MessageState": func(ctx context.Context, c *Client) error { return errorOf(c.MessageState(ctx, "a", "b")) },
-	"Messages":     func(ctx context.Context, c *Client) error { return errorOf(c.Messages(ctx, "a", MessagesQuery{})) },
-	"Nack":         func(ctx context.Context, c *Client) error { return errorOf(c.Nack(ctx, "a", wire.Nack{})) },
-	"NewGateway":   func(_ context.Context, c *Client) error { return errorOf(NewGateway(c, GatewayConfig{})) },
-	"Patch":        func(ctx context.Context, c *Client) error { return errorOf(c.Patch(ctx, "a", wire.Patch{})) },
-	"Register":     func(ctx context.Context, c *Client) error { return errorOf(c.Register(ctx, Registration{})) },
-	"Release":      func(ctx context.Context, c *Client) error { return errorOf(c.Release(ctx, "a", 7)) },
-	"ReleaseHeld":  func(ctx context.Context, c *Client) error { return errorOf(c.ReleaseHeld(ctx, "")) },
-	"RemoveNode":   func(ctx context.Context, c *Client) error { return c.RemoveNode(ctx, "n1") },
-	"Requeue":      func(ctx context.Context, c *Client) error { return errorOf(c.Requeue(ctx, "a", "b")) },
-	"Send":         func(ctx context.Context, c *Client) error { return errorOf(c.Send(ctx, "a", Message{})) },
-	"Services":     func(ctx context.Context, c *Client) error { return errorOf(c.Services(ctx)) },
+	"Lease":      func(ctx context.Context, c *Client) error { return errorOf(c.Lease(ctx, "a")) },
+	"Nack":       func(ctx context.Context, c *Client) error { return errorOf((caller{c}).Nack(ctx, "a", wire.Nack{})) },
+	"NewGateway": func(_ context.Context, c *Client) error { return errorOf(NewGateway(c, GatewayConfig{})) },
+	"Patch":      func(ctx context.Context, c *Client) error { return errorOf(c.patch(ctx, "a", wire.Patch{})) },
+	"Register":   func(ctx context.Context, c *Client) error { return errorOf(c.Register(ctx, Registration{})) },
+	"Release":    func(ctx context.Context, c *Client) error { return errorOf(c.Release(ctx, "a", 7)) },
+	"Send":       func(ctx context.Context, c *Client) error { return errorOf(c.Send(ctx, "a", Message{})) },
 	"Start": func(ctx context.Context, c *Client) error {
 		l := c.Start(ctx, Registration{OnState: func(Status) {}})
 		<-l.Done()
@@ -57,8 +45,7 @@ var calls = map[string]func(context.Context, *Client) error{
 		}
 		return l.Err()
 	},
-	"Transfer": func(ctx context.Context, c *Client) error { return c.Transfer(ctx) },
-	"Watch":    func(ctx context.Context, c *Client) error { return lastOf(c.Watch(ctx, WatchQuery{})) },
+	"Watch": func(ctx context.Context, c *Client) error { return lastOf(c.Watch(ctx, WatchQuery{})) },
 }
 
 func errorOf[T any](_ T, err error) error { return err }

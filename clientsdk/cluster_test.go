@@ -15,6 +15,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -350,7 +351,7 @@ func (c *cluster) heartbeat(id string, body []byte) answer {
 	}
 	return answer{200, wire.Renewed{
 		ID: id, Epoch: l.epoch, Seq: l.seq, TTLMS: l.ttl.Milliseconds(), Duplicate: duplicate, Revision: c.revision,
-		ExpiresInMS: wholeMS(l.deadline.Sub(c.now())), Pending: pending,
+		ExpiresInMS: call.WholeMS(l.deadline.Sub(c.now())), Pending: pending,
 	}}
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -109,7 +110,7 @@ func TestTTLInMilliseconds(t *testing.T) {
 	for ttl, want := range map[time.Duration]int64{
 		0: 0, 1: 1, time.Second: 1000, 1500 * time.Microsecond: 2, -1: -1, -time.Millisecond: -1,
 	} {
-		if got := wholeMS(ttl); got != want {
+		if got := call.WholeMS(ttl); got != want {
 			t.Errorf("%v travels as %d ms, want %d", ttl, got, want)
 		}
 	}

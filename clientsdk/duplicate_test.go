@@ -11,7 +11,7 @@ import (
 // without effect, in a way that leaves the client unsure of that.
 func (b *bench) useFirstSeq(t *testing.T, id string) {
 	t.Helper()
-	if _, err := b.client.Heartbeat(t.Context(), id, wire.Heartbeat{Epoch: b.lease(id).epoch, Seq: 1}); err != nil {
+	if _, err := b.client.heartbeat(t.Context(), id, wire.Heartbeat{Epoch: b.lease(id).epoch, Seq: 1}); err != nil {
 		t.Fatal(err)
 	}
 	b.node("n1", func(n *modelNode) { n.script = []answer{{502, "bad gateway"}} })

@@ -15,6 +15,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -147,7 +148,7 @@ func TestWhatOneRequestFindsOutSparesTheOthers(t *testing.T) {
 			go func() { _, _ = hear(t.Context(), c, WatchQuery{}, 2) }()
 			go func() {
 				for c.base.Err() == nil {
-					_, _ = c.Messages(c.base, "a", MessagesQuery{Wait: 5 * time.Minute})
+					_, _ = c.messages(c.base, "a", call.MessagesQuery{Wait: 5 * time.Minute})
 				}
 			}()
 		}
@@ -190,7 +191,7 @@ func TestWhatOneRequestFindsOutSparesTheOthers(t *testing.T) {
 // requests.
 func TestLongRequestsLeaveAHungNode(t *testing.T) {
 	for name, wait := range map[string]func(ctx context.Context, c *Client){
-		"poll":  func(ctx context.Context, c *Client) { _, _ = c.Messages(ctx, "a", MessagesQuery{Wait: time.Hour}) },
+		"poll":  func(ctx context.Context, c *Client) { _, _ = c.messages(ctx, "a", call.MessagesQuery{Wait: time.Hour}) },
 		"watch": func(ctx context.Context, c *Client) { _, _ = hear(ctx, c, WatchQuery{}, 2) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -218,7 +219,7 @@ func TestLongRequestsLeaveAHungNode(t *testing.T) {
 func TestBulkLeavesAHungNode(t *testing.T) {
 	inMood(t, func(t *testing.T, m *moody, c *Client) {
 		m.with(func() { m.hung["n1"] = true })
-		answer, _, err := c.Bulk(t.Context(), http.MethodGet, wire.PathSnapshot, nil, nil)
+		answer, _, err := (caller{c}).Bulk(t.Context(), http.MethodGet, wire.PathSnapshot, nil, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -226,7 +227,7 @@ func TestBulkLeavesAHungNode(t *testing.T) {
 			t.Errorf("%s, %v", body, err)
 		}
 		answer.Close()
-		answer, _, err = c.Bulk(t.Context(), http.MethodGet, wire.PathWatch, nil, nil)
+		answer, _, err = (caller{c}).Bulk(t.Context(), http.MethodGet, wire.PathWatch, nil, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -244,7 +245,7 @@ func TestWatchesPollsAndListsLeaveANodeThatIsCutOff(t *testing.T) {
 	inMood(t, func(t *testing.T, m *moody, c *Client) {
 		for range 9 {
 			go func() { _, _ = hear(t.Context(), c, WatchQuery{}, 2) }()
-			go func() { _, _ = c.Messages(c.base, "a", MessagesQuery{Wait: time.Hour}) }()
+			go func() { _, _ = c.messages(c.base, "a", call.MessagesQuery{Wait: time.Hour}) }()
 		}
 		pass(time.Second)
 		m.with(func() { m.age["n1"] = time.Hour })

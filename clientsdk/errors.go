@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net/http"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
@@ -26,15 +25,6 @@ func IsDenied(err error) bool { return transport.IsDenied(err) }
 
 // IsRetryable reports whether the same request may succeed later or at another endpoint.
 func IsRetryable(err error) bool { return transport.IsRetryable(err) }
-
-// invalidField returns the problem of a request that the client refuses to send, because a
-// field is wrong.
-func invalidField(field, detail string) error {
-	return &wire.Problem{
-		Type: "/problems/" + string(wire.CodeInvalidRequest), Title: "Invalid request",
-		Status: http.StatusBadRequest, Code: wire.CodeInvalidRequest, Detail: detail, Field: field,
-	}
-}
 
 // causeUnknown stands in for the cause of an end whose record the cluster no longer keeps.
 const causeUnknown = "unknown"

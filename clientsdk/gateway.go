@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/callback"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
@@ -114,7 +115,7 @@ func NewGateway(c *Client, config GatewayConfig) (*Gateway, error) {
 		config.Linger = 20 * time.Millisecond
 	}
 	if config.Batch > wire.MaxBeats {
-		return nil, invalidField("batch", "a request has at most 10,000 heartbeats")
+		return nil, call.InvalidField("batch", "a request has at most 10,000 heartbeats")
 	}
 	g := &Gateway{client: c, config: config, wake: make(chan struct{}, 1), leases: map[string]*trackedLease{}}
 	ctx, stop := c.untilClosed(context.Background())
@@ -382,7 +383,7 @@ func (g *Gateway) settleBatch(leases []*trackedLease, results []BeatResult) {
 func (g *Gateway) withoutForeignIDs(ctx context.Context, batch []*beat, timeout time.Duration) []*beat {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	access, err := g.client.Access(ctx)
+	access, err := readJSON[wire.Access](ctx, g.client, wire.PathAccess, nil, nil)
 	if err != nil || access.Token == nil {
 		return nil
 	}

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 var errSick = errors.New("the database is gone")
@@ -175,7 +173,7 @@ func TestProbeAnyNeedsOneChannel(t *testing.T) {
 	}
 }
 
-func TestProbeHTTPIsAboutThisAnswer(t *testing.T) {
+func TestHTTPProbeIsAboutThisAnswer(t *testing.T) {
 	s := serve(t, func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/moved":
@@ -184,59 +182,16 @@ func TestProbeHTTPIsAboutThisAnswer(t *testing.T) {
 			<-r.Context().Done()
 		}
 	})
-	if err := ProbeHTTP(s.URL+"/well", time.Minute)(t.Context()); err != nil {
+	if err := (HTTPProbe{URL: s.URL + "/well", Timeout: time.Minute}).Check(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if err := ProbeHTTP(s.URL+"/moved", time.Second)(t.Context()); err == nil {
+	if err := (HTTPProbe{URL: s.URL + "/moved", Timeout: time.Second}).Check(t.Context()); err == nil {
 		t.Error("a redirect is not 2xx")
 	}
-	if err := ProbeHTTP(s.URL+"/slow", 20*time.Millisecond)(t.Context()); err == nil {
+	if err := (HTTPProbe{URL: s.URL + "/slow", Timeout: 20 * time.Millisecond}).Check(t.Context()); err == nil {
 		t.Error("an answer that does not come in time")
 	}
-	if err := ProbeHTTP("://", time.Second)(t.Context()); err == nil {
+	if err := (HTTPProbe{URL: "://", Timeout: time.Second}).Check(t.Context()); err == nil {
 		t.Error("no URL")
-	}
-}
-
-func TestAnyAsksAtOnceAndLeavesNobodyBehind(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var ended atomicCount
-		slow := func(ctx context.Context) error {
-			defer ended.add()
-			return backoff.Wait(ctx, time.Hour)
-		}
-		quick := func(ctx context.Context) error { return backoff.Wait(ctx, time.Second) }
-		start := time.Now()
-		if err := Any(slow, quick, slow)(t.Context()); err != nil || time.Since(start) != time.Second {
-			t.Errorf("%v after %v, want success after the quickest", err, time.Since(start))
-		}
-		if ended.get() != 2 {
-			t.Error("the slow ones were not waited for")
-		}
-		start = time.Now()
-		bad := func(ctx context.Context) error { return errors.Join(backoff.Wait(ctx, time.Second), errSick) }
-		if err := Any(bad, bad)(t.Context()); !errors.Is(err, errSick) || time.Since(start) != time.Second {
-			t.Errorf("%v after %v, want both, at once", err, time.Since(start))
-		}
-	})
-}
-
-func TestAllNeedsEveryOne(t *testing.T) {
-	well := func(context.Context) error { return nil }
-	sick := func(context.Context) error { return errSick }
-	mad := func(context.Context) error { panic("in a probe") }
-	if err := All(well, well)(t.Context()); err != nil {
-		t.Error(err)
-	}
-	if err := All(well, sick)(t.Context()); !errors.Is(err, errSick) {
-		t.Errorf("got %v", err)
-	}
-	if err := Any(mad, sick)(t.Context()); err == nil || !strings.Contains(err.Error(), "in a probe") {
-		t.Errorf("got %v", err)
-	}
-	for _, none := range []Probe{Any(), All()} {
-		if err := none(t.Context()); !errors.Is(err, ErrNoProbe) {
-			t.Errorf("got %v", err)
-		}
 	}
 }

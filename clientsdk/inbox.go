@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/lib/transfer"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -29,7 +30,7 @@ func (c InboxConfig) withDefaults() (InboxConfig, error) {
 	orDefault(&c.Batch, 100)
 	orDefault(&c.Wait, 20*time.Second)
 	if c.Batch > wire.MaxLimit {
-		return c, invalidField("batch", "an inbox holds at most 1,000 messages")
+		return c, call.InvalidField("batch", "an inbox holds at most 1,000 messages")
 	}
 	c.Workers = min(c.Workers, c.Batch)
 	c.Wait = min(c.Wait, wire.MaxWait)

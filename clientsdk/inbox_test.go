@@ -191,7 +191,7 @@ func requeued(t *testing.T, b *bench) {
 	}
 	pass(time.Minute)
 	b.wantStates(t, map[string]int{"dead": 1})
-	if _, err := b.client.Requeue(t.Context(), "web-1", sent.ID); err != nil {
+	if _, err := b.client.requeue(t.Context(), "web-1", sent.ID); err != nil {
 		t.Fatal(err)
 	}
 	pass(time.Minute)
@@ -309,7 +309,7 @@ func TestInboxEndsWithItsLease(t *testing.T) {
 			return nil
 		})
 		pass(time.Second)
-		if _, err := b.client.Evict(t.Context(), "web-1"); err != nil {
+		if _, err := b.client.evict(t.Context(), "web-1"); err != nil {
 			t.Fatal(err)
 		}
 		if err := <-ended; !errors.Is(err, ErrEvicted) {
@@ -564,7 +564,7 @@ func TestInboxOfWhoStandsByHandlesNothing(t *testing.T) {
 		if !slices.Equal(calls.all(), []uint64{1, 2}) {
 			t.Errorf("who stands by handled %v", calls.all())
 		}
-		if _, err := other.Ack(t.Context(), "web-1", wire.Ack{Epoch: holder.Epoch(), UpTo: 5}); err != nil {
+		if _, err := (caller{other}).Ack(t.Context(), "web-1", wire.Ack{Epoch: holder.Epoch(), UpTo: 5}); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := holder.Leave(t.Context()); err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 )
 
 var errDatabase = errors.New("the database is down")
@@ -358,7 +359,7 @@ func TestAcksAndNacksKeepTheOrderOfHandling(t *testing.T) {
 		for _, h := range o.record(http.MethodPost) {
 			got = append(got, h.path)
 		}
-		ack, nack := mailboxPath("web-1")+"/ack", mailboxPath("web-1")+"/nack"
+		ack, nack := call.MailboxPath("web-1")+"/ack", call.MailboxPath("web-1")+"/nack"
 		if want := []string{ack, nack, ack, nack}; !slices.Equal(got, want) {
 			t.Errorf("got the requests %v, want %v", got, want)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -107,7 +108,7 @@ func (b *inbox) nextPage(ctx context.Context, r *readPosition) (*wire.MessagesPa
 		return page, err
 	}
 
-	query := MessagesQuery{After: r.after, Limit: b.pager.Limit(b.config.Batch), Wait: b.pollWait()}
+	query := call.MessagesQuery{After: r.after, Limit: b.pager.Limit(b.config.Batch), Wait: b.pollWait()}
 	l := b.pushingLink()
 	if l != nil && !r.stuck {
 		b.leaveOutPushes(&query)
@@ -123,7 +124,7 @@ func (b *inbox) nextPage(ctx context.Context, r *readPosition) (*wire.MessagesPa
 
 // leaveOutPushes narrows a request to the messages that the session does not bring. If none is known to
 // be missing, it only checks the mailbox for a gap, a restart and lost pushes.
-func (b *inbox) leaveOutPushes(q *MessagesQuery) {
+func (b *inbox) leaveOutPushes(q *call.MessagesQuery) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := &b.pushes
@@ -164,7 +165,7 @@ func (b *inbox) skipEnded(ctx context.Context, page *wire.MessagesPage) {
 		return
 	}
 
-	if box, err := b.client.Mailbox(ctx, b.id); err == nil && box.Pending == 0 {
+	if box, err := b.client.mailbox(ctx, b.id); err == nil && box.Pending == 0 {
 		page.Next = max(page.Next, min(last, box.LastOffset))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/lib/transfer"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/callback"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
@@ -142,7 +143,7 @@ func (b *inbox) roomLeft() int {
 }
 
 // requestPage requests messages from a node that knows which ones were settled before.
-func (b *inbox) requestPage(ctx context.Context, query MessagesQuery) (*wire.MessagesPage, error) {
+func (b *inbox) requestPage(ctx context.Context, query call.MessagesQuery) (*wire.MessagesPage, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	b.mu.Lock()
@@ -160,7 +161,7 @@ func (b *inbox) requestPage(ctx context.Context, query MessagesQuery) (*wire.Mes
 	}
 
 	asked, bulk := b.client.clock.Now(), &transfer.Request{PageBytes: b.pager.Bytes()}
-	page, err := b.client.Messages(transfer.With(ctx, bulk), b.id, query, how...)
+	page, err := b.client.messages(transfer.With(ctx, bulk), b.id, query, how...)
 	if err == nil {
 		b.read = transport.ReadTime{Earliest: asked, Latest: asked.Add(bulk.Responded.Sub(asked.At))}
 		b.pager.Record(bulk, asked.At, len(page.Messages), min(pageTime, b.lease.TTL()/8))
@@ -177,7 +178,7 @@ func (b *inbox) requestPage(ctx context.Context, query MessagesQuery) (*wire.Mes
 // oldest message.
 func (b *inbox) checkRevision(ctx context.Context, revision uint64) {
 	var origin Origin
-	if _, err := b.client.Mailbox(ctx, b.id, Linearizable, From(&origin)); err != nil || origin.Revision >= revision {
+	if _, err := b.client.mailbox(ctx, b.id, Linearizable, From(&origin)); err != nil || origin.Revision >= revision {
 		return
 	}
 	b.client.log.Warn("the cluster has started over without its data, so the inbox reads from the oldest message",

@@ -55,7 +55,7 @@ func (b *inbox) skip(ctx context.Context, m *wire.Message) {
 // isPending asks for the state of a message until ctx ends.
 func (b *inbox) isPending(ctx context.Context, message string) bool {
 	for n := 0; ctx.Err() == nil; n++ {
-		switch status, err := b.client.MessageState(ctx, b.id, message, Linearizable); {
+		switch status, err := b.client.messageState(ctx, b.id, message, Linearizable); {
 		case err == nil:
 			return status.State == "pending"
 		case transport.IsDefinite(err): // a proxy that hides the route must not cost messages

@@ -566,7 +566,7 @@ func (k *keeper) drainAgain(ctx context.Context) {
 	h := k.lease.currentHold()
 	ctx, cancel := context.WithTimeout(ctx, k.pace.patience(&k.trips, k.lease.Remaining()))
 	defer cancel()
-	_, err := k.client.Patch(ctx, h.id, wire.Patch{Epoch: h.epoch, State: new(stateDraining)})
+	_, err := k.client.patch(ctx, h.id, wire.Patch{Epoch: h.epoch, State: new(stateDraining)})
 	k.drain = err != nil
 	if err != nil {
 		k.client.log.Warn("the lease was registered again and could not be drained again", "id", h.id, "error", err)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"net/url"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/holding"
 	"github.com/rollcall/rollcall/internal/sdk/private"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
@@ -121,28 +121,15 @@ func (r *Registration) expectedTTL() time.Duration {
 func (r *Registration) toWire() wire.Registration {
 	w := wire.Registration{
 		Service: r.Service, Address: r.Address, Port: r.Port,
-		Tags: r.Tags, Meta: r.Meta, TTLMS: wholeMS(r.TTL), Owner: r.Owner, Parent: r.Parent, Idle: r.Idle,
+		Tags: r.Tags, Meta: r.Meta, TTLMS: call.WholeMS(r.TTL), Owner: r.Owner, Parent: r.Parent, Idle: r.Idle,
 	}
 	if r.Parent != nil && r.TTL == 0 { // without a TTL it would outlive this process
 		w.TTLMS = wire.DefaultTTL.Milliseconds()
 	}
 	if r.LeaveOnClose != 0 {
-		w.LeaveOnCloseMS = new(wholeMS(r.LeaveOnClose))
+		w.LeaveOnCloseMS = new(call.WholeMS(r.LeaveOnClose))
 	}
 	return w
-}
-
-// wholeMS converts a TTL to milliseconds and rounds it away from 0. So a TTL that is too
-// short is refused by the cluster; rounded to 0, it would mean the default.
-func wholeMS(d time.Duration) int64 {
-	ms := d.Milliseconds()
-	switch rest := d % time.Millisecond; {
-	case rest > 0:
-		return ms + 1
-	case rest < 0:
-		return ms - 1
-	}
-	return ms
 }
 
 // clone returns a copy that shares no memory with the caller.
@@ -154,8 +141,6 @@ func (r Registration) clone() Registration {
 	}
 	return r
 }
-
-func leasePath(id string) string { return wire.PathLeases + "/" + url.PathEscape(id) }
 
 // State says whether a lease is held, and what the client does to keep it.
 type State int
@@ -315,7 +300,7 @@ func (l *Lease) start(wait context.Context) {
 	case wait.Err() != nil:
 		k.finish(context.Cause(wait))
 	case reg.LeaveOnClose != 0 && c.session == nil:
-		k.finish(invalidField("leave_on_close_ms", "Registration.LeaveOnClose needs Config.Session"))
+		k.finish(call.InvalidField("leave_on_close_ms", "Registration.LeaveOnClose needs Config.Session"))
 	case !k.start():
 		k.finish(cmp.Or(context.Cause(c.base), ErrClosed)) // Close may just have begun
 	}
@@ -544,7 +529,7 @@ func (l *Lease) Update(ctx context.Context, patch wire.Patch) (*wire.Lease, erro
 		return nil, ErrNotHeld
 	}
 	patch = splitPatch(patch)
-	lease, err := l.client.Patch(ctx, h.id, l.withOwnAddress(ctx, patch))
+	lease, err := l.client.patch(ctx, h.id, l.withOwnAddress(ctx, patch))
 	switch {
 	case err == nil:
 		l.rememberPatch(patch)

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/callback"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
@@ -429,14 +430,14 @@ func newLockRequest(name string, try bool, options []LockOption) lockRequest {
 
 func checkLockName(name string) error {
 	if err := lockname.Check(name); err != nil {
-		return invalidField("lock", err.Error())
+		return call.InvalidField("lock", err.Error())
 	}
 	return nil
 }
 
 func (r *lockRequest) checkHolds() error {
 	if d := min(r.minHold, r.maxHold); d < 0 {
-		return invalidField("hold", fmt.Sprintf("LockMinHold or LockMaxHold is %v: want 0 or more", d))
+		return call.InvalidField("hold", fmt.Sprintf("LockMinHold or LockMaxHold is %v: want 0 or more", d))
 	}
 	return nil
 }
@@ -444,7 +445,7 @@ func (r *lockRequest) checkHolds() error {
 // checkMargin refuses a stop margin that does not fit a TTL; 0 is a TTL that is not known yet.
 func (r *lockRequest) checkMargin(ttl time.Duration) error {
 	if r.margin < 0 || ttl > 0 && r.margin > ttl/2 {
-		return invalidField("margin", fmt.Sprintf("the stop margin is %v: want 0 to %v, which is half of the TTL", r.margin, cmp.Or(ttl, wire.DefaultTTL)/2))
+		return call.InvalidField("margin", fmt.Sprintf("the stop margin is %v: want 0 to %v, which is half of the TTL", r.margin, cmp.Or(ttl, wire.DefaultTTL)/2))
 	}
 	return nil
 }
@@ -498,7 +499,7 @@ func (c *Client) WatchLock(ctx context.Context, name string) iter.Seq2[*wire.Loc
 
 // Locks returns the locks that have holders, waiters or blocked slots, by name.
 func (c *Client) Locks(ctx context.Context, how ...ReadOption) ([]wire.LockSummary, error) {
-	return collect(readPages(ctx, c, wire.PathLocks, Query{}, how, func(p *wire.LocksPage) ([]wire.LockSummary, string) {
+	return call.Collect(readPages(ctx, c, wire.PathLocks, Query{}, how, func(p *wire.LocksPage) ([]wire.LockSummary, string) {
 		return p.Locks, p.NextCursor
 	}))
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -166,7 +167,7 @@ func (w *lockWaiter) awaitTurn(ctx context.Context) error {
 func (w *lockWaiter) pollTurn(ctx context.Context, h heldLease) error {
 	c, wait := w.lease.client, min(h.ttl/2, maxTurnWait)
 	k := transport.Call{
-		Method: http.MethodGet, Path: leasePath(h.id) + "/lock", Repeat: true, Limit: min(c.config.RequestTimeout, turnOverhead),
+		Method: http.MethodGet, Path: call.LeasePath(h.id) + "/lock", Repeat: true, Limit: min(c.config.RequestTimeout, turnOverhead),
 		Query: url.Values{
 			"epoch":                 {strconv.FormatUint(h.epoch, 10)},
 			transport.ParamMaxStale: {strconv.FormatInt(maxTurnStaleness.Milliseconds(), 10)},

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 )
 
 const meteredTTL = 5 * time.Minute
@@ -66,7 +67,7 @@ func startMeteredDevice(t *testing.T, b *bench, s *sessions, ttl time.Duration, 
 // wantMailWithin stores a message, and waits until the device has handled it.
 func (d *meteredDevice) wantMailWithin(t *testing.T, limit time.Duration) {
 	t.Helper()
-	d.with(func(c *cluster) { c.put("web-1", fmt.Sprintf(`{"id":%q,"body":1}`, newUUID())) })
+	d.with(func(c *cluster) { c.put("web-1", fmt.Sprintf(`{"id":%q,"body":1}`, call.NewUUID())) })
 
 	select {
 	case <-d.handled:

@@ -2,20 +2,17 @@ package clientsdk
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/base64"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"iter"
 	"net/http"
 	"net/url"
-	"strconv"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -52,42 +49,9 @@ func (m *Message) remakeBody(body wire.NewMessage, c bootclock.Clock) func() ([]
 			return nil, ErrMessageExpired
 		}
 		rest := body
-		rest.TTLMS = wholeMS(left)
+		rest.TTLMS = call.WholeMS(left)
 		return json.Marshal(rest)
 	}
-}
-
-// Wire returns the message in the form in which it is sent, with an ID. It fails if Body
-// cannot be encoded, or if both Body and Binary are set.
-func (m Message) Wire() (wire.NewMessage, error) {
-	w := wire.NewMessage{ID: m.ID, From: m.From, TTLMS: wholeMS(m.TTL), Strict: m.Strict}
-	if w.ID == "" {
-		w.ID = newUUID()
-	}
-	if m.Binary != nil {
-		if m.Body != nil {
-			return w, invalidField("body", "a message has either a Body or Binary, not both")
-		}
-		w.BodyB64 = new(base64.StdEncoding.EncodeToString(m.Binary))
-		return w, nil
-	}
-	body, err := json.Marshal(m.Body)
-	if err != nil {
-		return w, fmt.Errorf("encode message: %w", err)
-	}
-	w.Body = body
-	return w, nil
-}
-
-// newUUID returns a random UUID (RFC 9562, version 4).
-func newUUID() string {
-	var b [16]byte
-	_, _ = rand.Read(b[:]) // never fails
-	b[6] = b[6]&0x0f | 0x40
-	b[8] = b[8]&0x3f | 0x80
-
-	h := hex.EncodeToString(b[:])
-	return h[:8] + "-" + h[8:12] + "-" + h[12:16] + "-" + h[16:20] + "-" + h[20:]
 }
 
 // Received is a message that was read from a mailbox.
@@ -131,8 +95,6 @@ func newReceived(to string, m *wire.Message) (Received, error) {
 	return r, nil
 }
 
-func mailboxPath(id string) string { return wire.PathMailboxes + "/" + url.PathEscape(id) }
-
 // Send puts a message into the mailbox of an id. The id need not be alive, and need not
 // have existed before. Send returns when a majority of the voters has the message on disk.
 //
@@ -140,7 +102,7 @@ func mailboxPath(id string) string { return wire.PathMailboxes + "/" + url.PathE
 // lost is not stored twice, and Sent.Duplicate is true. If Send fails, the message may
 // still have arrived. Send it again with the same Message.ID, and it arrives once.
 func (c *Client) Send(ctx context.Context, to string, m Message) (*wire.Sent, error) {
-	return sendMessage[wire.Sent](ctx, c, mailboxPath(to), transport.Recipient{ID: to}, m)
+	return sendMessage[wire.Sent](ctx, c, call.MailboxPath(to), transport.Recipient{ID: to}, m)
 }
 
 // SendToOwner puts a message into the mailbox of each device of an owner. Until a device
@@ -162,7 +124,7 @@ func sendMessage[T any](ctx context.Context, c *Client, path string, to transpor
 	if err := c.checkUsable(); err != nil {
 		return nil, err
 	}
-	body, err := m.Wire()
+	body, err := call.Message(m).Wire()
 	if err != nil {
 		return nil, err
 	}
@@ -173,82 +135,35 @@ func sendMessage[T any](ctx context.Context, c *Client, path string, to transpor
 	return callJSON[T](ctx, c, k, body)
 }
 
-// MessagesQuery selects messages of a mailbox.
-type MessagesQuery struct {
-	After uint64        // messages after this offset, and earlier ones that were given back and are due again
-	Limit int           // limit of messages, at most 1000; 0 means 100
-	Wait  time.Duration // how long to wait if there is no message yet, at most 5 minutes; 0 means no waiting
+func (c *Client) messages(ctx context.Context, id string, q call.MessagesQuery, how ...ReadOption) (*wire.MessagesPage, error) {
+	return callJSON[wire.MessagesPage](ctx, c, c.messagesCall(id, q), nil, how...)
 }
 
-func (q MessagesQuery) values() url.Values {
-	v := url.Values{"after": {strconv.FormatUint(q.After, 10)}}
-	setParam(v, "limit", max(q.Limit, 0))
-	if q.Wait > 0 {
-		v.Set(transport.ParamWait, strconv.FormatInt(q.Wait.Milliseconds(), 10))
+func (c *Client) messagesCall(id string, q call.MessagesQuery) transport.Call {
+	return transport.Call{
+		Method: http.MethodGet, Path: call.MailboxPath(id) + "/messages", Query: q.Values(),
+		Repeat: true, Unmonitored: c.config.LowTraffic,
 	}
-	return v
 }
 
-// Messages reads pending messages in the order of their offsets. Reading removes no
-// message; use [Client.Ack] for that. The holder of a lease can use [Client.Inbox], which
-// reads, handles and acknowledges messages.
-func (c *Client) Messages(ctx context.Context, id string, q MessagesQuery, how ...ReadOption) (*wire.MessagesPage, error) {
-	k := transport.Call{
-		Method: http.MethodGet, Path: mailboxPath(id) + "/messages", Query: q.values(),
-		Repeat: true, Unmonitored: c != nil && c.config.LowTraffic,
-	}
-	return callJSON[wire.MessagesPage](ctx, c, k, nil, how...)
+func (c *Client) mailbox(ctx context.Context, id string, how ...ReadOption) (*wire.Mailbox, error) {
+	return readJSON[wire.Mailbox](ctx, c, call.MailboxPath(id), nil, how)
 }
 
-// Ack acknowledges messages, which removes them from the mailbox. Repeating it has no
-// effect.
-func (c *Client) Ack(ctx context.Context, id string, ack wire.Ack) (*wire.Acked, error) {
-	return c.ack(ctx, id, ack, false)
+func (c *Client) messageState(ctx context.Context, id, message string, how ...ReadOption) (*wire.MessageStatus, error) {
+	return readJSON[wire.MessageStatus](ctx, c, call.MessagePath(id, message), nil, how)
 }
 
 func (c *Client) ack(ctx context.Context, id string, ack wire.Ack, overHTTP bool) (*wire.Acked, error) {
-	k := transport.Call{Method: http.MethodPost, Path: mailboxPath(id) + "/ack", Repeat: true, Op: wire.OpAck, About: id, Direct: overHTTP}
+	k := transport.Call{Method: http.MethodPost, Path: call.MailboxPath(id) + "/ack", Repeat: true, Op: wire.OpAck, About: id, Direct: overHTTP}
 	return callJSON[wire.Acked](ctx, c, k, ack)
-}
-
-// Nack gives messages back. Each message comes again after a pause, which doubles every time, until
-// it becomes a dead letter. A message that is marked as Ordered holds back the later ones meanwhile, so
-// do not handle those that you have read ahead. If Attempt is set, repeating the nack has no effect, so
-// Nack can try again after a failure.
-func (c *Client) Nack(ctx context.Context, id string, nack wire.Nack) (*wire.Nacked, error) {
-	return c.nack(ctx, id, nack, false)
 }
 
 func (c *Client) nack(ctx context.Context, id string, nack wire.Nack, overHTTP bool) (*wire.Nacked, error) {
 	nack.Reason = publicReason(nack.Reason)
 	k := transport.Call{
-		Method: http.MethodPost, Path: mailboxPath(id) + "/nack", Repeat: nack.Attempt > 0,
+		Method: http.MethodPost, Path: call.MailboxPath(id) + "/nack", Repeat: nack.Attempt > 0,
 		Op: wire.OpNack, About: id, Direct: overHTTP,
 	}
 	return callJSON[wire.Nacked](ctx, c, k, nack)
-}
-
-// Mailbox returns the numbers of messages in the mailbox of an id.
-func (c *Client) Mailbox(ctx context.Context, id string, how ...ReadOption) (*wire.Mailbox, error) {
-	return readJSON[wire.Mailbox](ctx, c, mailboxPath(id), url.Values{}, how)
-}
-
-// MessageState returns the state of a message. After the message has ended, its state is
-// available as long as the mailbox remembers it.
-func (c *Client) MessageState(ctx context.Context, id, message string, how ...ReadOption) (*wire.MessageStatus, error) {
-	return readJSON[wire.MessageStatus](ctx, c, mailboxPath(id)+"/messages/"+url.PathEscape(message), url.Values{}, how)
-}
-
-// DeadLetters iterates over the messages that have failed for good, in the order of
-// their offsets. The iteration ends with the first error.
-func (c *Client) DeadLetters(ctx context.Context, id string, how ...ReadOption) iter.Seq2[wire.Message, error] {
-	return readPages(ctx, c, mailboxPath(id)+"/dead", Query{Limit: wire.DefaultLimit}, how, func(p *wire.DeadPage) ([]wire.Message, string) {
-		return p.Messages, p.NextCursor
-	})
-}
-
-// Requeue puts a dead letter back at the end of its mailbox, like a new message.
-func (c *Client) Requeue(ctx context.Context, id, message string) (*wire.Sent, error) {
-	k := transport.Call{Method: http.MethodPost, Path: mailboxPath(id) + "/dead/" + url.PathEscape(message) + "/requeue"}
-	return callJSON[wire.Sent](ctx, c, k, nil)
 }

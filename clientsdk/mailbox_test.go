@@ -4,12 +4,12 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -25,7 +25,7 @@ func TestSendArrivesOnceWhateverAnswerIsLost(t *testing.T) {
 			t.Errorf("%d tries, messages %v", n, b.states("web-1"))
 		}
 		b.all(func(n *modelNode) { n.lose = 9 })
-		m := Message{ID: newUUID(), Body: "again"}
+		m := Message{ID: call.NewUUID(), Body: "again"}
 		if _, err := b.client.Send(t.Context(), "web-1", m); !transport.IsUnreachable(err) {
 			t.Errorf("got %v", err)
 		}
@@ -113,18 +113,12 @@ func TestMessagesThatCannotBeSent(t *testing.T) {
 			t.Error("a function was sent")
 		}
 		for name, err := range map[string]error{
-			"send": second(b.client.Send(t.Context(), "", Message{})), "messages": second(b.client.Messages(t.Context(), "", MessagesQuery{})),
-			"ack": second(b.client.Ack(t.Context(), "", wire.Ack{})), "nack": second(b.client.Nack(t.Context(), "", wire.Nack{})),
-			"mailbox": second(b.client.Mailbox(t.Context(), "")), "state": second(b.client.MessageState(t.Context(), "a", "")),
-			"requeue": second(b.client.Requeue(t.Context(), "a", "")),
+			"send": second(b.client.Send(t.Context(), "", Message{})), "messages": second(b.client.messages(t.Context(), "", call.MessagesQuery{})),
+			"ack": second((caller{b.client}).Ack(t.Context(), "", wire.Ack{})), "nack": second((caller{b.client}).Nack(t.Context(), "", wire.Nack{})),
+			"mailbox": second(b.client.mailbox(t.Context(), "")), "state": second(b.client.messageState(t.Context(), "a", "")),
 		} {
 			if !errors.Is(err, wire.CodeInvalidRequest) {
 				t.Errorf("%s of nobody: %v", name, err)
-			}
-		}
-		for _, err := range b.client.DeadLetters(t.Context(), "") {
-			if !errors.Is(err, wire.CodeInvalidRequest) {
-				t.Errorf("dead letters of nobody: %v", err)
 			}
 		}
 		if len(b.record("POST")) != 0 {
@@ -133,59 +127,11 @@ func TestMessagesThatCannotBeSent(t *testing.T) {
 	})
 }
 
-func TestMailByHand(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
-		ctx, c := t.Context(), b.client
-		var ids []string
-		for i := range 3 {
-			sent, err := c.Send(ctx, "web-1", Message{Body: i})
-			if err != nil {
-				t.Fatal(err)
-			}
-			ids = append(ids, sent.ID)
-		}
-		page, err := c.Messages(ctx, "web-1", MessagesQuery{After: 1, Limit: 1})
-		if err != nil || len(page.Messages) != 1 || page.Next != 2 || string(page.Messages[0].Body) != "1" {
-			t.Errorf("%+v, %v", page, err)
-		}
-		if acked, err := c.Ack(ctx, "web-1", wire.Ack{UpTo: 1}); err != nil || acked.Acked != 1 || acked.Pending != 2 {
-			t.Errorf("%+v, %v", acked, err)
-		}
-		for range modelAttempts {
-			if _, err := c.Nack(ctx, "web-1", wire.Nack{IDs: ids[1:], Reason: "no"}); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if box, err := c.Mailbox(ctx, "web-1"); err != nil || box.Dead != 2 || box.Pending != 0 || box.LastOffset != 3 {
-			t.Errorf("%+v, %v", box, err)
-		}
-		var dead []string
-		for m, err := range c.DeadLetters(ctx, "web-1") {
-			if err != nil {
-				t.Fatal(err)
-			}
-			dead = append(dead, m.ID)
-		}
-		if !slices.Equal(dead, ids[1:]) {
-			t.Errorf("dead %v, want %v", dead, ids[1:])
-		}
-		if sent, err := c.Requeue(ctx, "web-1", ids[2]); err != nil || sent.Offset != 4 {
-			t.Errorf("%+v, %v", sent, err)
-		}
-		if state, err := c.MessageState(ctx, "web-1", ids[0]); err != nil || state.State != "acked" {
-			t.Errorf("%+v, %v", state, err)
-		}
-		if _, err := c.MessageState(ctx, "web-1", newUUID()); !transport.IsNotFound(err) {
-			t.Errorf("got %v", err)
-		}
-	})
-}
-
 func TestMailIsAskedForAsInTheContract(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		var asked *url.URL
 		b.seen = func(r *http.Request) { asked = r.URL }
-		_, _ = b.client.Messages(t.Context(), "a:b", MessagesQuery{After: 7, Limit: 5, Wait: 1500 * time.Millisecond}, AtLeast(9))
+		_, _ = b.client.messages(t.Context(), "a:b", call.MessagesQuery{After: 7, Limit: 5, Wait: 1500 * time.Millisecond}, AtLeast(9))
 		if asked.Path != "/v1/mailboxes/a:b/messages" || asked.RawQuery != "after=7&limit=5&min_revision=9&wait_ms=1500" {
 			t.Errorf("asked %s", asked)
 		}
@@ -194,7 +140,7 @@ func TestMailIsAskedForAsInTheContract(t *testing.T) {
 
 func TestAPollIsNoRoundTrip(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
-		if _, err := b.client.Messages(t.Context(), "a", MessagesQuery{Wait: time.Minute}); err != nil {
+		if _, err := b.client.messages(t.Context(), "a", call.MessagesQuery{Wait: time.Minute}); err != nil {
 			t.Fatal(err)
 		}
 		if q := b.client.Quality(); q.Samples != 0 {
@@ -207,23 +153,11 @@ func TestWhichNacksAreTriedAgain(t *testing.T) {
 	for attempt, tries := range map[uint32]int{0: 1, 1: 3} {
 		bubble(t, func(t *testing.T, b *bench) {
 			b.all(func(n *modelNode) { n.lose = 9 })
-			_, _ = b.client.Nack(t.Context(), "a", wire.Nack{IDs: []string{"x"}, Attempt: attempt})
+			_, _ = (caller{b.client}).Nack(t.Context(), "a", wire.Nack{IDs: []string{"x"}, Attempt: attempt})
 			if n := len(b.record("POST")); n != tries {
 				t.Errorf("attempt %d: %d tries, want %d", attempt, n, tries)
 			}
 		})
-	}
-}
-
-func TestUUIDsAreOfVersion4(t *testing.T) {
-	pattern := regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)
-	seen := map[string]bool{}
-	for range 1000 {
-		id := newUUID()
-		if !pattern.MatchString(id) || seen[id] {
-			t.Fatalf("%s", id)
-		}
-		seen[id] = true
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 )
 
 // quietNodes serves watches and long polls on which nothing happens.
@@ -73,7 +74,7 @@ func (q *quietNodes) serve(w http.ResponseWriter, r *http.Request) {
 func watchQuietly(ctx context.Context, c *Client) { _, _ = hear(ctx, c, WatchQuery{}, 1) }
 
 func pollQuietly(ctx context.Context, c *Client) {
-	_, _ = c.Messages(ctx, "a", MessagesQuery{Wait: time.Hour})
+	_, _ = c.messages(ctx, "a", call.MessagesQuery{Wait: time.Hour})
 }
 
 // run calls f in a bubble while wait runs with a client of these endpoints.

@@ -21,6 +21,7 @@ import (
 
 	"github.com/gorilla/websocket"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
@@ -124,7 +125,7 @@ func TestRedirectsAreNotFollowed(t *testing.T) {
 		http.Redirect(w, r, other.URL, http.StatusTemporaryRedirect)
 	})
 	c := dialReal(t, Config{Endpoints: []string{s.URL}, Token: "rc_secret"})
-	_, err := c.Cluster(t.Context())
+	_, err := c.readCluster(t.Context())
 	if status, ok := errors.AsType[*transport.StatusError](err); !ok || status.Status != 307 || elsewhere.Load() != 0 {
 		t.Errorf("%v, %d requests elsewhere", err, elsewhere.Load())
 	}
@@ -133,7 +134,7 @@ func TestRedirectsAreNotFollowed(t *testing.T) {
 func TestTryHasItsTime(t *testing.T) {
 	s := serve(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	c := dialReal(t, Config{Endpoints: []string{s.URL}, RequestTimeout: 20 * time.Millisecond, Retry: Retry{Base: time.Millisecond}})
-	_, err := c.Cluster(t.Context())
+	_, err := c.readCluster(t.Context())
 	if !transport.IsUnreachable(err) || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v", err)
 	}
@@ -153,7 +154,7 @@ func TestCertificatesOfTheNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	trusting := dialReal(t, Config{Endpoints: []string{strings.TrimPrefix(s.URL, "https://")}, CACert: path})
-	if _, err := trusting.Cluster(t.Context()); err != nil {
+	if _, err := trusting.readCluster(t.Context()); err != nil {
 		t.Errorf("with the authority, and no scheme: %v", err)
 	}
 	wary := dialReal(t, Config{Endpoints: []string{s.URL}})
@@ -229,13 +230,13 @@ func TestRequestsThatWaitTakeNoConnectionFromOthers(t *testing.T) {
 	c := dialReal(t, Config{Endpoints: []string{s.URL}, MaxConns: most, RequestTimeout: time.Minute})
 	for range most + 1 {
 		c.spawn(func() { _, _ = hear(c.base, c, WatchQuery{}, 1) })
-		c.spawn(func() { _, _ = c.Messages(c.base, "a", MessagesQuery{Wait: time.Minute}) })
+		c.spawn(func() { _, _ = c.messages(c.base, "a", call.MessagesQuery{Wait: time.Minute}) })
 		c.spawn(func() { _, _ = c.Alive(c.base, Query{}, AtLeast(1<<40)) })
 	}
 	for range 3 * (most + 1) {
 		<-waiting
 	}
-	if renewed, err := c.Heartbeat(t.Context(), "a", wire.Heartbeat{Epoch: 7, Seq: 1}); err != nil || renewed.Epoch != 7 {
+	if renewed, err := c.heartbeat(t.Context(), "a", wire.Heartbeat{Epoch: 7, Seq: 1}); err != nil || renewed.Epoch != 7 {
 		t.Errorf("%+v, %v", renewed, err)
 	}
 }

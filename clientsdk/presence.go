@@ -11,10 +11,11 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
-var errNoOwner = invalidField("owner", "no owner is named")
+var errNoOwner = call.InvalidField("owner", "no owner is named")
 
 func ownerPath(owner string) string { return wire.PathOwners + "/" + url.PathEscape(owner) }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 )
 
 // registerMany registers n leases at once, which all renew at n1. change may be nil.
@@ -129,7 +130,7 @@ func TestAnEndedLeaseDoesNotAffectItsBatch(t *testing.T) {
 			t.Errorf("lost: %v", got)
 		}
 		for _, h := range b.record(http.MethodPost) {
-			if h.path != wire.PathHeartbeats && h.path != leasePath("l0")+"/heartbeat" && h.path != leasePath("l2")+"/heartbeat" {
+			if h.path != wire.PathHeartbeats && h.path != call.LeasePath("l0")+"/heartbeat" && h.path != call.LeasePath("l2")+"/heartbeat" {
 				t.Errorf("only the refused leases need single heartbeats, not %s", h.path)
 			}
 		}
@@ -483,7 +484,7 @@ func TestHealthChecksDoNotBeginTogether(t *testing.T) {
 		b.registerMany(t, leases, func(i int, r *Registration) {
 			pass(testTTL / 3 / leases)
 			r.Health = func(ctx context.Context) error {
-				ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond) // as in ProbeHTTP
+				ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond) // as in HTTPProbe
 				defer cancel()
 
 				connection <- struct{}{}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -28,10 +29,10 @@ func TestSessionCarriesWhatItCan(t *testing.T) {
 		if err != nil || sent.Offset != 1 {
 			t.Fatalf("%+v, %v", sent, err)
 		}
-		if nacked, err := b.client.Nack(ctx, "web-1", wire.Nack{Epoch: epoch, IDs: []string{sent.ID}, Reason: "no"}); err != nil || nacked.Nacked != 1 {
+		if nacked, err := (caller{b.client}).Nack(ctx, "web-1", wire.Nack{Epoch: epoch, IDs: []string{sent.ID}, Reason: "no"}); err != nil || nacked.Nacked != 1 {
 			t.Errorf("%+v, %v", nacked, err)
 		}
-		if acked, err := b.client.Ack(ctx, "web-1", wire.Ack{Epoch: epoch, UpTo: 1}); err != nil || acked.Acked != 1 {
+		if acked, err := (caller{b.client}).Ack(ctx, "web-1", wire.Ack{Epoch: epoch, UpTo: 1}); err != nil || acked.Acked != 1 {
 			t.Errorf("%+v, %v", acked, err)
 		}
 		if cert, err := l.Leave(ctx); err != nil || cert.Cause != wire.CauseLeft {
@@ -76,7 +77,7 @@ func TestSessionRefusesAsHTTPDoes(t *testing.T) {
 		if !errors.Is(err, wire.CodeIDTaken) || !ok || p.Holder.Epoch == 0 || p.Status != 412 {
 			t.Errorf("got %v", err)
 		}
-		if _, err := b.client.Heartbeat(t.Context(), "web-1", wire.Heartbeat{Epoch: 3, Seq: 1}); !errors.Is(err, wire.CodeSuperseded) {
+		if _, err := b.client.heartbeat(t.Context(), "web-1", wire.Heartbeat{Epoch: 3, Seq: 1}); !errors.Is(err, wire.CodeSuperseded) {
 			t.Errorf("got %v", err)
 		}
 		if n := b.overHTTP(); n != 0 || s.dials != 1 {
@@ -129,7 +130,7 @@ func TestSessionMovesWhenTheNodeGoesAway(t *testing.T) {
 		s.with(func() { s.deaf = true })
 		answered := make(chan error, 1)
 		go func() {
-			_, err := b.client.Send(t.Context(), "a", Message{ID: newUUID(), Body: "under way"})
+			_, err := b.client.Send(t.Context(), "a", Message{ID: call.NewUUID(), Body: "under way"})
 			answered <- err
 		}()
 		pass(time.Second)
@@ -381,7 +382,7 @@ func TestGarbageEndsTheSession(t *testing.T) {
 		s.with(func() { s.deaf = true })
 		ended := make(chan error, 1)
 		go func() {
-			_, err := b.client.Patch(t.Context(), "web-1", wire.Patch{Epoch: 1})
+			_, err := b.client.patch(t.Context(), "web-1", wire.Patch{Epoch: 1})
 			ended <- err
 		}()
 		synctest.Wait()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 )
 
 // filler is the content of large messages. Nothing else has it, so it shows what has crossed a link.
@@ -24,7 +25,7 @@ const filler = '~'
 func (b *bench) fill(n, size int) {
 	b.with(func(c *cluster) {
 		for range n {
-			c.put("web-1", fmt.Sprintf(`{"id":%q,"body":%q}`, newUUID(), strings.Repeat(string(filler), size)))
+			c.put("web-1", fmt.Sprintf(`{"id":%q,"body":%q}`, call.NewUUID(), strings.Repeat(string(filler), size)))
 		}
 	})
 }
@@ -187,7 +188,7 @@ func TestInboxSkipsEarlyPushesThatWereAcknowledged(t *testing.T) {
 				reader = b.dial(t, endpoints...)
 				pass(maxEarlyAge)
 			}
-			if _, err := reader.Ack(t.Context(), "web-1", wire.Ack{UpTo: 2}); err != nil {
+			if _, err := (caller{reader}).Ack(t.Context(), "web-1", wire.Ack{UpTo: 2}); err != nil {
 				t.Fatal(err)
 			}
 			b.drain(t, l, 1, 0)
@@ -314,7 +315,7 @@ func TestOrdinaryReadKeepsItsDeadlineOnAThinLink(t *testing.T) {
 		b.fill(1, 60_000)
 		b.client.transport.Retry.Tries = 1
 		began := time.Now()
-		_, err := b.client.Messages(t.Context(), "web-1", MessagesQuery{Limit: 1})
+		_, err := b.client.messages(t.Context(), "web-1", call.MessagesQuery{Limit: 1})
 		if !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != DefaultRequestTimeout {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}

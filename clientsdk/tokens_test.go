@@ -1,9 +1,7 @@
 package clientsdk
 
 import (
-	"errors"
 	"net/http"
-	"slices"
 	"strings"
 	"testing"
 
@@ -30,24 +28,5 @@ func TestCreateTokenIsRepeatedOnlyIfItHadNoEffect(t *testing.T) {
 				t.Errorf("%s: %d tries, %v, %v", name, tries, got, err)
 			}
 		})
-	}
-}
-
-func TestTokenCallsHaveNoNamespace(t *testing.T) {
-	var asked journal[string]
-	node := startServer(t, func(w http.ResponseWriter, r *http.Request) {
-		asked.add(r.Method + " " + r.RequestURI)
-		w.Write([]byte(`{"tokens":[{"id":"a1"}],"mode":"open","truncated":true}`))
-	})
-	c, ctx := openClient(t, Config{Endpoints: []string{node.Host}, Namespace: "acme"}), t.Context()
-	if orPanic(c.Tokens(ctx))[0].ID != "a1" || orPanic(c.Access(ctx)).Mode != "open" ||
-		!orPanic(c.UnsecuredClients(ctx)).Truncated || c.RevokeToken(ctx, "a1") != nil {
-		t.Error("an answer was not returned")
-	}
-	if err := c.RevokeToken(ctx, pinnedToken()); !errors.Is(err, wire.CodeInvalidRequest) {
-		t.Errorf("a whole token as the id: %v", err)
-	}
-	if want := []string{"GET /v1/tokens", "GET /v1/access", "GET /v1/access/unsecured", "DELETE /v1/tokens/a1"}; !slices.Equal(asked.all(), want) {
-		t.Errorf("asked %q", asked.all())
 	}
 }

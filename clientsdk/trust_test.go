@@ -145,7 +145,7 @@ func TestOnlyAVerifiedNodeGetsTheToken(t *testing.T) {
 						t.Errorf("proxy %v: got %v, want %q", proxy, err, e.want)
 					}
 				}
-				check(c.Access(t.Context()))
+				check(c.readAccess(t.Context()))
 				if proxy == nil || proxy.Scheme == "http" { // gorilla/websocket has no HTTPS proxies
 					only, _ := c.transport.Endpoints.Current()
 					check(only.Dial(t.Context()))
@@ -163,11 +163,11 @@ func TestEachEndpointIsVerifiedByItsOwnName(t *testing.T) {
 	c := openClient(t, Config{Endpoints: []string{"n1", "n2"}, Token: ca.token()})
 	c.transport.Proxy = http.ProxyURL(startServer(t, tunnelTo(node)))
 	c.transport.Endpoints.Position.Store(0)
-	if _, err := c.Cluster(t.Context()); err != nil {
+	if _, err := c.readCluster(t.Context()); err != nil {
 		t.Errorf("n1: %v", err)
 	}
 	c.transport.Endpoints.Position.Store(1)
-	_, err := c.Cluster(t.Context())
+	_, err := c.readCluster(t.Context())
 	if !errors.As(err, new(x509.HostnameError)) {
 		t.Errorf("n2: %v", err)
 	}
@@ -178,11 +178,11 @@ func TestTheTokenFileReplacesThePin(t *testing.T) {
 	node := startServer(t, answerEmpty, ca.issue("127.0.0.1", 0, ca.cert.Raw))
 	file := newFile(t, newAuthority("old").token())
 	c := openClient(t, Config{Endpoints: []string{node.Host}, TokenFile: file})
-	if _, err := c.Access(t.Context()); !errors.Is(err, transport.ErrForeignCA) {
+	if _, err := c.readAccess(t.Context()); !errors.Is(err, transport.ErrForeignCA) {
 		t.Errorf("with the old pin: %v", err)
 	}
 	rewriteFile(t, file, ca.token())
-	if _, err := c.Access(t.Context()); err != nil {
+	if _, err := c.readAccess(t.Context()); err != nil {
 		t.Errorf("with the new pin: %v", err)
 	}
 }
@@ -205,7 +205,7 @@ func TestTheTokenFollowsNoRedirectAndIsNotQuoted(t *testing.T) {
 		w.Write([]byte(r.Header.Get("Authorization")))
 	})
 	c := openClient(t, Config{Endpoints: []string{node.String()}, Token: pinnedToken(), Session: true})
-	if _, err := c.Access(t.Context()); err == nil || !strings.Contains(err.Error(), "Bearer "+transport.HiddenToken) {
+	if _, err := c.readAccess(t.Context()); err == nil || !strings.Contains(err.Error(), "Bearer "+transport.HiddenToken) {
 		t.Error(err)
 	}
 	only, _ := c.transport.Endpoints.Current()

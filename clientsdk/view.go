@@ -20,8 +20,8 @@ import (
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
-// ErrViewClosed is the error of a [View] after its Close.
-var ErrViewClosed = errors.New("the view is closed")
+// errViewClosed is the error of a [View] after its Close.
+var errViewClosed = errors.New("the view is closed")
 
 // View is a local list of the leases that match a query. A watch keeps it current, and it
 // keeps its last list while the cluster is unreachable or refuses the token. It is safe for
@@ -147,7 +147,7 @@ func (v *View) Done() <-chan struct{} { return v.done }
 
 // Close ends the watch and waits for it. List keeps returning the last list.
 func (v *View) Close() {
-	v.stop(ErrViewClosed)
+	v.stop(errViewClosed)
 	<-v.done
 }
 

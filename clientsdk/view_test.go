@@ -435,7 +435,7 @@ func TestClosedViewKeepsItsList(t *testing.T) {
 		other := mustView(t, c, Query{})
 		v.Close()
 		v.Close()
-		if wantList(t, v, "a"); !errors.Is(v.Err(), ErrViewClosed) || notify.Closed(other.Done()) {
+		if wantList(t, v, "a"); !errors.Is(v.Err(), errViewClosed) || notify.Closed(other.Done()) {
 			t.Errorf("after Close: %v; the other view: %v", v.Err(), other.Err())
 		}
 		_ = c.Close()

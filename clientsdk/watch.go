@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/sse"
 	"github.com/rollcall/rollcall/internal/sdk/bootclock"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -91,7 +92,7 @@ type Change struct {
 func (c *Client) Watch(ctx context.Context, q WatchQuery) iter.Seq2[Change, error] {
 	return stream(ctx, c, func(ctx context.Context, yield func(Change) bool) error {
 		if q.IDs != nil && len(q.IDs) == 0 || q.Owners != nil && len(q.Owners) == 0 {
-			return invalidField("id", "the list of ids or owners is empty: want at least one, or nil for all leases")
+			return call.InvalidField("id", "the list of ids or owners is empty: want at least one, or nil for all leases")
 		}
 		return newWatcher(c, q).followNodes(ctx, yield)
 	})

@@ -19,6 +19,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
@@ -113,7 +114,7 @@ func grantLease(t *testing.T, client *clientsdk.Client, id string, port int, tag
 
 func drainLease(t *testing.T, client *clientsdk.Client, id string, epoch uint64) {
 	retry(t, time.Minute, func() error {
-		_, err := client.Drain(t.Context(), id, epoch)
+		_, err := admin.New(client).Drain(t.Context(), id, epoch)
 		return err
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
@@ -29,7 +30,7 @@ func newCluster(t *testing.T, binary string) *clustertest.Cluster {
 func awaitLeader(t *testing.T, c *clustertest.Cluster, client *clientsdk.Client) (leader *localcluster.Node) {
 	retry(t, time.Minute, func() error {
 		var origin clientsdk.Origin
-		if _, err := client.Services(t.Context(), clientsdk.Linearizable, clientsdk.From(&origin)); err != nil {
+		if _, err := admin.New(client).Services(t.Context(), clientsdk.Linearizable, clientsdk.From(&origin)); err != nil {
 			return err
 		}
 		for _, leader = range c.Nodes {

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/callback"
 	"github.com/rollcall/rollcall/internal/sdk/defaultlog"
 	"go.etcd.io/bbolt"
@@ -181,7 +182,7 @@ func (o *Outbox) Put(ctx context.Context, to string, m clientsdk.Message) error 
 	if !utf8.ValidString(to) { // the record's JSON would hold another name than its queue
 		return fmt.Errorf("put into outbox: the name of the mailbox %q is not UTF-8", to)
 	}
-	payload, err := m.Wire()
+	payload, err := call.Message(m).Wire()
 	if err != nil {
 		return fmt.Errorf("put into outbox: %w", err)
 	}

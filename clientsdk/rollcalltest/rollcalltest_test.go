@@ -24,6 +24,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
@@ -127,7 +128,7 @@ func TestExpireOvertakesHeartbeats(t *testing.T) {
 		beaten := make(chan struct{})
 		beating.Go(func() {
 			for seq := uint64(1); ctx.Err() == nil; seq++ {
-				_, _ = client.Heartbeat(ctx, "busy", wire.Heartbeat{Epoch: grant.Epoch, Seq: seq})
+				_, _ = private.Of(client).Heartbeat(ctx, "busy", wire.Heartbeat{Epoch: grant.Epoch, Seq: seq})
 				if seq == 1 {
 					close(beaten)
 				}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
@@ -32,7 +33,7 @@ func TestANodeRenewsTheBatchesOfAClient(t *testing.T) {
 				}
 			}
 
-			must(c.Evict(t.Context(), "l0"))(t)
+			must(admin.New(c).Evict(t.Context(), "l0"))(t)
 			if <-leases[0].Done(); !errors.Is(leases[0].Err(), clientsdk.ErrEvicted) || leases[1].Err() != nil {
 				t.Errorf("the evicted lease ended with %v, and its neighbor with %v", leases[0].Err(), leases[1].Err())
 			}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
@@ -190,7 +191,7 @@ func TestLostResponseLeavesNoChildBehind(t *testing.T) {
 	lossy.lose.Store(false)
 
 	testenv.Eventually(t, 30*time.Second, "the children are released", func() bool { return len(childrenOf(t, c, gateway)) == 0 })
-	if events := must(c.History(t.Context(), "sensor#0", 0))(t); len(events) != 2 {
+	if events := must(admin.New(c).History(t.Context(), "sensor#0", 0))(t); len(events) != 2 {
 		t.Errorf("%d events, want one registration and one leave", len(events))
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
@@ -26,7 +27,7 @@ func TestAnOperatorsDrainOutlastsAnExpiry(t *testing.T) {
 			}
 			epochs := map[string]uint64{"gateway": lease.Epoch(), "sensor": child.Epoch()}
 			for id, epoch := range epochs {
-				if _, err := operator.Drain(t.Context(), id, epoch); err != nil {
+				if _, err := admin.New(operator).Drain(t.Context(), id, epoch); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
@@ -160,7 +161,7 @@ func TestWaiterLeavesTheQueueOrJoinsItAgain(t *testing.T) {
 	}
 	awaitLock(t, c, func(l *wire.Lock) bool { return l.Waiting == 0 })
 
-	if _, err := c.Evict(t.Context(), wait(t.Context()).ID); err != nil {
+	if _, err := admin.New(c).Evict(t.Context(), wait(t.Context()).ID); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-failed; !errors.Is(err, clientsdk.ErrEvicted) {

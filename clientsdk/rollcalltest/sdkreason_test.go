@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+	"github.com/rollcall/rollcall/internal/sdk/probing"
 )
 
 const (
@@ -103,7 +104,7 @@ func TestANackHasOnlyThePlaceOfAPanic(t *testing.T) {
 
 func TestAPanicOfAHealthCheckKeepsItsValueInTheProcess(t *testing.T) {
 	c := rollcalltest.New(t).Client()
-	lock := mustAcquire(t, c, clientsdk.LockTTL(4*time.Second), clientsdk.LockStopMargin(2*time.Second), clientsdk.LockHealth(clientsdk.All(compilePassword)))
+	lock := mustAcquire(t, c, clientsdk.LockTTL(4*time.Second), clientsdk.LockStopMargin(2*time.Second), clientsdk.LockHealth(probing.All(compilePassword)))
 
 	<-lock.Context().Done()
 	if got := context.Cause(lock.Context()); !strings.Contains(got.Error(), password) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
@@ -206,7 +207,7 @@ func TestServeStopsWhenItsLeaseIsRefusedOrLost(t *testing.T) {
 
 	v := startServing(t, s, s.Client(clientsdk.Config{Session: true}), clientsdk.Registration{}, new(http.Server))
 	v.await("alive")
-	must(v.observer.Evict(t.Context(), "web-1"))(t)
+	must(admin.New(v.observer).Evict(t.Context(), "web-1"))(t)
 	if err := <-v.result; !errors.Is(err, clientsdk.ErrEvicted) {
 		t.Error(err)
 	}

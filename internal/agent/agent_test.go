@@ -19,6 +19,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
 	"github.com/rollcall/rollcall/internal/agent/state"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -140,7 +141,7 @@ func TestADrainOfTheMachineTakesItsServicesOutOfTraffic(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, step := range [][2]string{{"draining", noInstances}, {"alive", `"web"`}} {
-		if _, err := client.Patch(t.Context(), machine.ID, wire.Patch{Epoch: machine.Epoch, State: &step[0]}); err != nil {
+		if _, err := admin.New(client).Patch(t.Context(), machine.ID, wire.Patch{Epoch: machine.Epoch, State: &step[0]}); err != nil {
 			t.Fatal(err)
 		}
 		a.await("GET /v1/health/service/web?passing", 200, step[1])

@@ -20,6 +20,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
@@ -117,7 +118,7 @@ func servePage(w http.ResponseWriter, r *http.Request, page string) {
 
 // wantTraffic looks for a failed check in the history, because the lease of run expires some time after it.
 func wantTraffic(t *testing.T, client *clientsdk.Client, id, want string) error {
-	events, _ := client.History(t.Context(), id, 0)
+	events, _ := admin.New(client).History(t.Context(), id, 0)
 	isAlive := len(events) > 0 && events[0].Lease != nil && events[0].Lease.State == "alive"
 	quotes := func(e wire.Event) bool {
 		if e.Lease == nil || e.Lease.Check == nil {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
@@ -135,7 +136,7 @@ func retryEvery(ctx context.Context, pause time.Duration, try func() error) erro
 // checkVoters returns an error until all nodes vote. Before that, the cluster would not
 // survive the kill of its leader.
 func checkVoters(ctx context.Context, sdk *clientsdk.Client) error {
-	status, err := sdk.Cluster(ctx)
+	status, err := admin.New(sdk).Cluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -174,7 +175,7 @@ func sendSampleMail(ctx context.Context, sdk *clientsdk.Client) error {
 	}
 
 	nack := wire.Nack{IDs: []string{sampleID(0)}, Reason: "the customer had no address", GiveUp: true}
-	_, err := sdk.Nack(ctx, "worker-3", nack)
+	_, err := admin.New(sdk).Nack(ctx, "worker-3", nack)
 	return err
 }
 

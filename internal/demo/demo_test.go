@@ -16,6 +16,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/demo"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
@@ -66,7 +67,7 @@ func checkBeginning(v visitor) {
 	sdk, err := clientsdk.New(clientsdk.Config{Endpoints: []string{v.addr}})
 	v.check(err)
 	defer sdk.Close()
-	_, err = sdk.Requeue(v.Context(), "worker-3", dead.Messages[0].ID)
+	_, err = admin.New(sdk).Requeue(v.Context(), "worker-3", dead.Messages[0].ID)
 	v.check(err)
 	v.await("/v1/mailboxes/worker-3/messages/"+dead.Messages[0].ID, `"acked"`)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/hostname"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 )
 
 const (
@@ -49,7 +50,7 @@ func (r *clientRun) contend(host string) {
 	beat := wire.Heartbeat{Epoch: grant.Epoch}
 	for pause := lockTTL / 3; backoff.Sleep(r.ctx, pause); {
 		beat.Seq++
-		switch _, err := r.sdk.Heartbeat(r.ctx, id, beat); {
+		switch _, err := private.Of(r.sdk).Heartbeat(r.ctx, id, beat); {
 		case errors.Is(err, wire.CodeLeaseEnded), errors.Is(err, wire.CodeLeaseNotFound):
 			return
 		case err != nil:

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 )
 
 // mailReader is a program or a device, with its sender and its faults.
@@ -206,7 +207,7 @@ func (r *mailReader) handle(ctx context.Context, p *mailProcess, m *clientsdk.Re
 // checkUnsettled fails the test if the cluster has the ack of a message that runs again, or has it as a
 // dead letter. A message with a chosen TTL may have died since the reader got it.
 func (r *mailReader) checkUnsettled(ctx context.Context, m *clientsdk.Received) {
-	status, err := r.world.sdk.MessageState(ctx, r.id, m.ID, clientsdk.Linearizable)
+	status, err := admin.New(r.world.sdk).MessageState(ctx, r.id, m.ID, clientsdk.Linearizable)
 	if err == nil && (status.State == "acked" || status.State == "dead" && !r.ledger.mayHaveExpired(m)) {
 		r.world.t.Errorf("%s: message %s runs again: got the state %s, want pending", r.id, m.ID, status.State)
 	}

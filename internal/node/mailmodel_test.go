@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
@@ -200,13 +201,13 @@ func (w *mailWorld) awaitAccounted(r *mailReader) {
 // unhandledMail returns what an incident must say about a reader's mailbox.
 func (w *mailWorld) unhandledMail(r *mailReader) (wire.IncidentMailbox, error) {
 	dead := map[string]bool{}
-	for m, err := range w.sdk.DeadLetters(w.t.Context(), r.id, clientsdk.Linearizable) {
+	for m, err := range admin.New(w.sdk).DeadLetters(w.t.Context(), r.id, clientsdk.Linearizable) {
 		if err != nil {
 			return wire.IncidentMailbox{}, err
 		}
 		dead[m.ID] = true
 	}
-	box, err := w.sdk.Mailbox(w.t.Context(), r.id, clientsdk.Linearizable)
+	box, err := admin.New(w.sdk).Mailbox(w.t.Context(), r.id, clientsdk.Linearizable)
 	if err != nil {
 		return wire.IncidentMailbox{}, err
 	}

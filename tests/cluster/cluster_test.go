@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/cli"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
@@ -104,7 +105,7 @@ func leader(t *testing.T, cluster *clustertest.Cluster) *localcluster.Node {
 func awaitEnd(t *testing.T, client *clientsdk.Client, id string) (end *wire.Certificate) {
 	t.Helper()
 	clustertest.Await(t, timeout, func(ctx context.Context) error {
-		events, err := client.History(ctx, id, 10)
+		events, err := admin.New(client).History(ctx, id, 10)
 		for _, event := range events {
 			if end = event.Certificate; end != nil {
 				return nil

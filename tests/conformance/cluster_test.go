@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
@@ -101,7 +102,7 @@ func (c *cluster) inject(ctx context.Context, fault nodeFault) error {
 		if i, err := c.Leader(ctx); err != nil || i == leader {
 			return err
 		}
-		return errors.Join(errors.New("the wrong node leads"), c.admin.TransferTo(ctx, c.Nodes[leader].ID))
+		return errors.Join(errors.New("the wrong node leads"), admin.New(c.admin).TransferTo(ctx, c.Nodes[leader].ID))
 	}); err != nil {
 		return err
 	}
@@ -111,7 +112,7 @@ func (c *cluster) inject(ctx context.Context, fault nodeFault) error {
 	}
 	victim.Kill()
 	return localcluster.Poll(ctx, nil, func(ctx context.Context) error {
-		view, err := c.admin.Cluster(ctx)
+		view, err := admin.New(c.admin).Cluster(ctx)
 		if err == nil && (view.Leader == "" || view.Leader == victim.ID) {
 			return errors.New("no other node leads")
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 )
 
 // rounding allows for clients and nodes that count in milliseconds.
@@ -116,7 +117,7 @@ func (h *holder) expectOneEpoch() {
 func (h *holder) expectEnd(cause string) {
 	h.Helper()
 	h.await("the lease ends", func() bool {
-		history, _ := h.cluster.admin.History(h.Context(), h.id, 0)
+		history, _ := admin.New(h.cluster.admin).History(h.Context(), h.id, 0)
 		for _, e := range history {
 			if end := e.Certificate; end != nil && end.Epoch == h.epoch {
 				if end.Cause != cause {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 )
 
 // failuresOfOpen is how often the drivers fail the message "open". Its retries take 13 s.
@@ -26,7 +27,7 @@ func (t *trial) post(m clientsdk.Message) string {
 func (t *trial) awaitState(message, state string) {
 	t.Helper()
 	t.await("the message is "+state, func() bool {
-		status, err := t.cluster.admin.MessageState(t.Context(), t.name, message)
+		status, err := admin.New(t.cluster.admin).MessageState(t.Context(), t.name, message)
 		return err == nil && status.State == state
 	})
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -55,7 +57,7 @@ func releaseInOutage(t *trial) {
 	testenv.Poller{Interval: time.Second}.Eventually(t, timeout, "the lease ends", func() bool {
 		down.Store(now() < back)
 		beat.Seq++
-		_, err := t.cluster.admin.Heartbeat(t.Context(), h.id, beat)
+		_, err := private.Of(t.cluster.admin).Heartbeat(t.Context(), h.id, beat)
 		return errors.Is(err, wire.CodeLeaseEnded)
 	})
 
@@ -92,7 +94,7 @@ func (t *trial) sendInOutage(ttl time.Duration, wait func()) {
 // expectMailbox checks the bodies of the pending messages, and returns them.
 func (t *trial) expectMailbox(want ...string) []wire.Message {
 	t.Helper()
-	page, err := t.cluster.admin.Messages(t.Context(), t.name, clientsdk.MessagesQuery{}, clientsdk.Linearizable)
+	page, err := admin.New(t.cluster.admin).Messages(t.Context(), t.name, admin.MessagesQuery{}, clientsdk.Linearizable)
 	must(t.T, err)
 	if !slices.EqualFunc(page.Messages, want, func(m wire.Message, body string) bool { return string(m.Body) == `"`+body+`"` }) {
 		t.Fatalf("the mailbox has %+v, want %q", page.Messages, want)

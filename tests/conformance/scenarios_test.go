@@ -10,6 +10,8 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 )
 
 // Besides what a scenario expects, checkValidity checks every "held" of every trial.
@@ -105,7 +107,7 @@ func lostSend(t *trial) {
 	t.onFirst(send, reset)
 	t.start()
 	t.expectExit("done")
-	page, err := t.cluster.admin.Messages(t.Context(), t.name, clientsdk.MessagesQuery{}, clientsdk.Linearizable)
+	page, err := admin.New(t.cluster.admin).Messages(t.Context(), t.name, admin.MessagesQuery{}, clientsdk.Linearizable)
 	must(t.T, err)
 	if len(page.Messages) != 1 || !page.Messages[0].Strict || string(page.Messages[0].Body) != `{"a":1}` {
 		t.Errorf("the mailbox has %+v, want the message once", page.Messages)
@@ -125,7 +127,7 @@ func lastResponse(op string, disturb filter, heartbeats int) func(*trial) {
 // duplicate uses up the driver's first seq, so that even a client that never repeats one gets a duplicate.
 func duplicate(t *trial) {
 	t.onFirst(register, func(e exchange) bool {
-		_, _ = t.cluster.admin.Heartbeat(t.Context(), e.ID, wire.Heartbeat{Epoch: e.Epoch, Seq: 1}) // a failure shows below
+		_, _ = private.Of(t.cluster.admin).Heartbeat(t.Context(), e.ID, wire.Heartbeat{Epoch: e.Epoch, Seq: 1}) // a failure shows below
 		t.addResponse(exchange{op: heartbeat, arrived: now(), response: response{Epoch: e.Epoch, Seq: 1}})
 		return true
 	})
@@ -156,7 +158,7 @@ func responsesAfterStop(t *trial) {
 
 func evictedHolder(t *trial) {
 	h := t.hold()
-	_, err := t.cluster.admin.Evict(t.Context(), h.id)
+	_, err := admin.New(t.cluster.admin).Evict(t.Context(), h.id)
 	must(t.T, err)
 	h.expectFinalLoss()
 	h.expectEnd("evicted")
@@ -196,7 +198,7 @@ func (t *trial) handOver(r *rival) *holder {
 
 func evictedWaiter(t *trial) {
 	_, waiter := t.queue()
-	_, err := t.cluster.admin.Evict(t.Context(), waiter.ID)
+	_, err := admin.New(t.cluster.admin).Evict(t.Context(), waiter.ID)
 	must(t.T, err)
 	t.expectExit("failed")
 }

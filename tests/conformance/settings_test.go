@@ -16,6 +16,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
@@ -91,7 +92,7 @@ func releasedNamespace(t *trial) {
 	t.env = []string{"ROLLCALL_NS=shop"}
 	t.start()
 	t.expectExit("done")
-	page, err := t.cluster.admin.Messages(t.Context(), t.name, clientsdk.MessagesQuery{}, clientsdk.Linearizable)
+	page, err := admin.New(t.cluster.admin).Messages(t.Context(), t.name, admin.MessagesQuery{}, clientsdk.Linearizable)
 	must(t.T, err)
 	if inDefault := len(page.Messages) > 0; inDefault == t.client.alwaysReadsNamespace {
 		t.Errorf("the message is in the default namespace: %t, want the opposite", inDefault)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
@@ -206,7 +207,7 @@ func (c *faultyCluster) chooseLeader(t *testing.T, fault clusterFault) {
 	if fault.victimLeads {
 		leader = c.victim
 	}
-	clustertest.Await(t, timeout, func(ctx context.Context) error { return c.admin.TransferTo(ctx, leader.ID) })
+	clustertest.Await(t, timeout, func(ctx context.Context) error { return admin.New(c.admin).TransferTo(ctx, leader.ID) })
 }
 
 // listLeases returns the live leases by epoch.

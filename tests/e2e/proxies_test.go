@@ -19,6 +19,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/proxytest"
 )
@@ -214,7 +215,7 @@ func (j proxyJobs) seeWhoIsOnline() {
 		j.t.Fatal(err)
 	}
 	defer c.Close()
-	if _, err := c.Access(j.t.Context()); err != nil { // a gateway asks for the ids of its token
+	if _, err := admin.New(c).Access(j.t.Context()); err != nil { // a gateway asks for the ids of its token
 		j.t.Error(err)
 	}
 	printed := j.start("watch", "--view", "owners", "--owner", "ann")

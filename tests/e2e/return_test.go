@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -122,7 +123,7 @@ func abandonLeases(t *testing.T, client *clientsdk.Client) *abandoned {
 
 func (a *abandoned) awaitEnd(t *testing.T, id string) (end *wire.Certificate) {
 	eventually(t, 2*time.Minute, id+" expires", func() bool {
-		events, err := a.client.History(t.Context(), id, 1)
+		events, err := admin.New(a.client).History(t.Context(), id, 1)
 		if err == nil && len(events) == 1 {
 			end = events[0].Certificate
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/internal/tools/lab"
 )
@@ -87,7 +88,7 @@ func (c *contest) partition(h *lab.Host) lab.Undo {
 }
 
 func (c *contest) evict(v *victim) lab.Undo {
-	if _, err := c.client.Evict(c.t.Context(), v.lease); !transport.IsNotFound(err) && !errors.Is(err, wire.CodeLeaseEnded) {
+	if _, err := admin.New(c.client).Evict(c.t.Context(), v.lease); !transport.IsNotFound(err) && !errors.Is(err, wire.CodeLeaseEnded) {
 		c.must(err)
 	}
 	return nothingToUndo
@@ -208,7 +209,7 @@ func (c *contest) strikeNode(fault *nodeFault, offset int) (heal func()) {
 	c.must(err)
 	defer client.Close()
 	c.await("the other nodes carry on alone", func(ctx context.Context) error {
-		view, err := client.Cluster(ctx)
+		view, err := admin.New(client).Cluster(ctx)
 		if err != nil {
 			return err
 		}

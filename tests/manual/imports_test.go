@@ -46,8 +46,10 @@ gossip/gossiptest internal/peer/peertest:
 gossip: gossip/gossiptest
 internal/sdk/callback internal/sdk/bootclock internal/sdk/private internal/sdk/defaultlog internal/sdk/holding:
 internal/sdk/transport: api/wire internal/sdk/callback internal/sdk/bootclock
+internal/sdk/call internal/sdk/probing: api/wire internal/sdk/*
 clientsdk: api/wire internal/sdk/*
 clientsdk/js:
+clientsdk/admin: api/wire clientsdk internal/sdk/*
 internal/sdk/credentials: clientsdk internal/sdk/transport
 clientsdk/outbox: clientsdk api/wire raftstore/pages internal/sdk/*
 internal/catalog: api/wire registry
@@ -116,7 +118,7 @@ clientsdk/balancer: clientsdk api/wire
 docs/examples/backend docs/examples/balanced docs/examples/scheduler docs/examples/shutdown: clientsdk clientsdk/*
 internal/tools/shop: clientsdk api/wire internal/sdk/*
 docs/examples/chat: api/wire clientsdk clientsdk/js internal/node internal/node/config
-internal/demo: api api/wire clientsdk internal/catalog internal/incident/receivers internal/node internal/node/config internal/peer internal/sdk/*
+internal/demo: api api/wire clientsdk clientsdk/admin internal/catalog internal/incident/receivers internal/node internal/node/config internal/peer internal/sdk/*
 internal/tools/localcluster internal/tools/loadgen/driver:
 internal/tools/clustertest: internal/tools/localcluster
 internal/tools/proxytest: internal/tools/clustertest
@@ -125,12 +127,12 @@ internal/tools/backdate: raftstore registry
 internal/tools/nemesis: internal/tools/* api api/wire clientsdk internal/membership raftstore internal/sdk/*
 internal/cli/exit internal/cli/render: api/wire
 internal/cli/flagparse: internal/cli/*
-internal/cli/command: internal/cli/* api/wire clientsdk internal/catalog internal/secret internal/sdk/*
+internal/cli/command: internal/cli/* api/wire clientsdk clientsdk/admin internal/catalog internal/secret internal/sdk/*
 internal/cli/clitest: internal/cli/* internal/tools/testenv
 internal/cli/supervise:
 internal/cli/alert: internal/webhook internal/cli/* api/wire clientsdk internal/catalog internal/incident internal/incident/* internal/sdk/*
 internal/settings: internal/incident/receivers internal/cli/* internal/node/config internal/secret api api/wire
-internal/cli/lease: internal/incident internal/job internal/advertise internal/agent/probe internal/cli/* api/wire clientsdk internal/catalog internal/sdk/*
+internal/cli/lease: internal/incident internal/job internal/advertise internal/agent/probe internal/cli/* api/wire clientsdk clientsdk/admin internal/catalog internal/sdk/*
 internal/cli/query internal/cli/mail: internal/webhook internal/incident internal/incident/* internal/cli/* api/wire clientsdk internal/catalog internal/sdk/*
 internal/cli/incidents internal/cli/status: internal/cli/* clientsdk api/wire internal/catalog internal/incident internal/sdk/*
 internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node/recovery internal/secret internal/backup raftstore registry internal/sdk/*

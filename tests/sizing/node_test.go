@@ -18,7 +18,9 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/sdk/credentials"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
@@ -55,7 +57,7 @@ func startNode(b *testing.B, binary string, flags ...string) *node {
 	b.Cleanup(func() { client.Close() })
 
 	clustertest.Await(b, time.Minute, func(ctx context.Context) error {
-		_, err := client.Services(ctx, clientsdk.Linearizable)
+		_, err := admin.New(client).Services(ctx, clientsdk.Linearizable)
 		return err
 	}, cluster.Processes()...)
 
@@ -120,7 +122,7 @@ func (n *node) readUntilCollection(b *testing.B) []usage {
 }
 
 func (n *node) usage(b *testing.B) usage {
-	body, _, err := n.client.Bulk(b.Context(), http.MethodGet, "/metrics", nil, nil)
+	body, _, err := private.Of(n.client).Bulk(b.Context(), http.MethodGet, "/metrics", nil, nil)
 	check(b, err)
 	defer body.Close()
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 )
 
@@ -119,7 +120,7 @@ func (n *node) acknowledge(ctx context.Context, id string, count int) error {
 		return nil
 	}
 
-	page, err := n.client.Messages(ctx, id, clientsdk.MessagesQuery{Limit: count}, clientsdk.Linearizable)
+	page, err := admin.New(n.client).Messages(ctx, id, admin.MessagesQuery{Limit: count}, clientsdk.Linearizable)
 	if err != nil {
 		return fmt.Errorf("read the mail of %s: %w", id, err)
 	}
@@ -127,7 +128,7 @@ func (n *node) acknowledge(ctx context.Context, id string, count int) error {
 		return fmt.Errorf("read the mail of %s: got %d messages, want %d", id, len(page.Messages), count)
 	}
 
-	if _, err := n.client.Ack(ctx, id, wire.Ack{UpTo: page.Next}); err != nil {
+	if _, err := admin.New(n.client).Ack(ctx, id, wire.Ack{UpTo: page.Next}); err != nil {
 		return fmt.Errorf("acknowledge the mail of %s: %w", id, err)
 	}
 	return nil

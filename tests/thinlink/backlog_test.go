@@ -24,6 +24,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
@@ -145,14 +146,14 @@ func (r *trial) sendCommands(ctx context.Context, sizes []int) error {
 // awaitDrain waits until the cluster knows that all commands are done. It fails if the device's first lease has ended by then.
 func (r *trial) awaitDrain(ctx context.Context) error {
 	for {
-		box, err := r.admin.Mailbox(ctx, valve, clientsdk.Linearizable)
+		box, err := admin.New(r.admin).Mailbox(ctx, valve, clientsdk.Linearizable)
 		took, carried := r.link.usage()
 		r.time, r.bytes = took.Seconds()*bytesPerSecond/float64(r.needed), float64(carried)/float64(r.needed)
 		if err != nil {
 			return fmt.Errorf("the backlog did not drain: %w", err)
 		}
 
-		history, _ := r.admin.History(ctx, valve, 0) // there is none before the device registers
+		history, _ := admin.New(r.admin).History(ctx, valve, 0) // there is none before the device registers
 		if slices.ContainsFunc(history, func(e wire.Event) bool { return e.Certificate != nil }) {
 			return fmt.Errorf("the device went offline with %d commands left", box.Pending)
 		}

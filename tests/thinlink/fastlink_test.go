@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
@@ -37,15 +38,15 @@ func drainOnLoopback(b *testing.B, d device) time.Duration {
 	cluster := clustertest.New(b, localcluster.Config{Binary: rollcall, Size: 1}).Start()
 	defer cluster.Close()
 	must(b, cluster.WaitReady(b.Context()))
-	admin, err := clientsdk.New(clientsdk.Config{Endpoints: cluster.Endpoints(), Session: true})
+	operator, err := clientsdk.New(clientsdk.Config{Endpoints: cluster.Endpoints(), Session: true})
 	must(b, err)
-	defer admin.Close()
+	defer operator.Close()
 
 	var senders sync.WaitGroup
 	for range fastSenders {
 		senders.Go(func() {
 			for range fastBacklog / fastSenders {
-				if _, err := admin.Send(b.Context(), valve, clientsdk.Message{Body: strings.Repeat(".", 1000)}); err != nil {
+				if _, err := operator.Send(b.Context(), valve, clientsdk.Message{Body: strings.Repeat(".", 1000)}); err != nil {
 					b.Error(err)
 				}
 			}
@@ -55,7 +56,7 @@ func drainOnLoopback(b *testing.B, d device) time.Duration {
 
 	defer clustertest.StartProcess(b, "device", d.prepare(cluster.Endpoints(), "default")).Kill()
 	return testenv.Retry(b, timeout, func() error {
-		box, err := admin.Mailbox(b.Context(), valve)
+		box, err := admin.New(operator).Mailbox(b.Context(), valve)
 		if err == nil && box.Pending > 0 {
 			return fmt.Errorf("%d commands wait", box.Pending)
 		}

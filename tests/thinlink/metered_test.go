@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/proxytest"
@@ -234,7 +235,7 @@ func (m *meteredTrial) deliver(ctx context.Context, limit time.Duration) (time.D
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for {
-		status, err := m.admin.MessageState(ctx, valve, sent.ID, clientsdk.AtLeast(sent.Revision))
+		status, err := admin.New(m.admin).MessageState(ctx, valve, sent.ID, clientsdk.AtLeast(sent.Revision))
 		if err != nil || status.State == "acked" {
 			return time.Since(began), err
 		}
@@ -275,7 +276,7 @@ func (m *meteredTrial) checkLimit(t *testing.T, unit string, got, limit int) {
 
 func (m *meteredTrial) checkNeverOffline(t *testing.T) {
 	t.Helper()
-	history, err := m.admin.History(t.Context(), valve, 0, clientsdk.Linearizable)
+	history, err := admin.New(m.admin).History(t.Context(), valve, 0, clientsdk.Linearizable)
 	must(t, err)
 
 	if slices.ContainsFunc(history, func(e wire.Event) bool { return e.Certificate != nil }) {

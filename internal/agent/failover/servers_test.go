@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 )
 
 // The tests with whole clusters are in package link.
@@ -60,7 +61,7 @@ func TestLearnedServerIsVerifiedLikeAnEndpoint(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer client.Close()
-		if _, err := client.Services(t.Context()); err == nil || requests.Load() > 0 || len(s.known.Servers) != 1 {
+		if _, err := admin.New(client).Services(t.Context()); err == nil || requests.Load() > 0 || len(s.known.Servers) != 1 {
 			t.Errorf("%s: got %v and %d requests; the agent knows %v", name, err, requests.Load(), s.known)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/node/config"
 )
@@ -115,7 +116,7 @@ func TestLeaseExpiresIfAFailureCannotBeCopied(t *testing.T) {
 func TestChangesByOthersAreRepaired(t *testing.T) {
 	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a", "web", "api")
-		must(c.admin.Evict(t.Context(), "web@a"))
+		must(admin.New(c.admin).Evict(t.Context(), "web@a"))
 		c.awaitState("web@a", "alive", 2*repairEvery)
 
 		t.Log("a request that was delayed arrives after later ones")
@@ -146,7 +147,7 @@ func TestChangesByOthersAreRepaired(t *testing.T) {
 		t.Log("somebody keeps evicting")
 		a.sent(anyRequest)
 		for range 100 {
-			_, _ = c.admin.Evict(t.Context(), "web@a")
+			_, _ = admin.New(c.admin).Evict(t.Context(), "web@a")
 			sleep(50 * time.Millisecond)
 		}
 		if sent := a.sent(request.isCopy); len(sent) > 8 {
@@ -206,7 +207,7 @@ func TestFailedServiceCannotBeUndrained(t *testing.T) {
 		a := c.startAgent("a", "web")
 		a.set("web", catalog.Critical)
 		a.flush()
-		must(c.admin.Patch(t.Context(), "web@a", wire.Patch{Epoch: c.epoch("web@a"), State: new("alive")}))
+		must(admin.New(c.admin).Patch(t.Context(), "web@a", wire.Patch{Epoch: c.epoch("web@a"), State: new("alive")}))
 		c.awaitState("web@a", "draining", 2*repairEvery)
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/node/config"
 )
@@ -109,7 +110,7 @@ func TestOnlyExpiriesWaitAfterACut(t *testing.T) {
 func TestOwnServicesWinOverTheView(t *testing.T) {
 	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.newAgent("m1", "a", "b", "drained").serve(0)
-		must(c.admin.Patch(t.Context(), "drained@m1", wire.Patch{Epoch: c.epoch("drained@m1"), State: new("draining")}))
+		must(admin.New(c.admin).Patch(t.Context(), "drained@m1", wire.Patch{Epoch: c.epoch("drained@m1"), State: new("draining")}))
 		sleep(time.Second)
 		watched, heal := a.watch(), a.partition()
 		for _, step := range []func(){
@@ -194,7 +195,7 @@ func TestAnIndexFromBeforeARestartHidesNoChange(t *testing.T) {
 func TestAnAgentNeverServesItsDrainedService(t *testing.T) {
 	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.newAgent("m1", "d").serve(time.Hour)
-		must(c.admin.Patch(t.Context(), "d@m1", wire.Patch{Epoch: c.epoch("d@m1"), State: new("draining")}))
+		must(admin.New(c.admin).Patch(t.Context(), "d@m1", wire.Patch{Epoch: c.epoch("d@m1"), State: new("draining")}))
 		sleep(time.Second)
 		a.stop()
 		next := a.successor("d")
@@ -249,7 +250,7 @@ func TestDrainsOutlastACut(t *testing.T) {
 		machine, service := c.newAgent("m1", "a").serve(keep), c.newAgent("m2", "b", "c").serve(keep)
 		sleep(time.Second)
 		for _, id := range []string{"agent:m1", "b@m2"} {
-			must(c.admin.Drain(c.t.Context(), id, c.epoch(id)))
+			must(admin.New(c.admin).Drain(c.t.Context(), id, c.epoch(id)))
 		}
 		for range 2 {
 			healMachine, healService := cut(machine.agent), cut(service.agent)
@@ -274,7 +275,7 @@ func TestEachRunOfAContainerGetsItsOwnLease(t *testing.T) {
 			a.flush()
 		}
 		var history []string
-		for _, e := range must(c.admin.History(c.t.Context(), "web@m1", 0, clientsdk.Linearizable)) {
+		for _, e := range must(admin.New(c.admin).History(c.t.Context(), "web@m1", 0, clientsdk.Linearizable)) {
 			if history = append(history, e.Type); e.Certificate != nil && e.Certificate.Failed {
 				history = append(history, e.Certificate.Reason)
 			}
@@ -291,7 +292,7 @@ func TestDrainEndsWithTheRunOfAContainer(t *testing.T) {
 		put := func(started time.Time) {
 			a.put(catalog.ServiceKey("m1", "web"), &catalog.Record{Service: &catalog.Service{ID: "web", Service: "web"}, Run: started.UnixNano()})
 		}
-		drain := func() { must(c.admin.Drain(t.Context(), "web@m1", c.epoch("web@m1"))) }
+		drain := func() { must(admin.New(c.admin).Drain(t.Context(), "web@m1", c.epoch("web@m1"))) }
 		put(time.Now())
 		a.flush()
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/agent/failover"
 	"github.com/rollcall/rollcall/internal/node/config"
 )
@@ -96,7 +97,7 @@ func (c *cluster) isolate(host string, agents ...*agent) (heal func()) {
 // hostOf returns the host of a node with this role, once there are three voters.
 func (c *cluster) hostOf(role string) (host string) {
 	sleep(10 * time.Second)
-	for _, n := range must(c.admin.Cluster(c.t.Context())).Nodes {
+	for _, n := range must(admin.New(c.admin).Cluster(c.t.Context())).Nodes {
 		if n.Role == role {
 			host, _, _ = net.SplitHostPort(n.HTTPAddr)
 		}
@@ -170,7 +171,7 @@ func TestErrorNamesTheServerThatWasTried(t *testing.T) {
 		for _, host := range c.hosts {
 			d.redirect(a, host, "")
 		}
-		if _, err := a.config.Client.Cluster(t.Context()); err == nil || !strings.Contains(err.Error(), ":7700 in its place: ") {
+		if _, err := admin.New(a.config.Client).Cluster(t.Context()); err == nil || !strings.Contains(err.Error(), ":7700 in its place: ") {
 			t.Errorf("got %v", err)
 		}
 	})

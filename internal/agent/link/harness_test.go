@@ -21,6 +21,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/gossip/gossiptest"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/node"
@@ -72,7 +73,7 @@ func inCluster(t *testing.T, size int, cfg config.Config, f func(t *testing.T, c
 		}
 		c.admin = c.client("10.0.9.9", nil)
 		eventually(t, time.Minute, "the cluster takes agents", func() bool {
-			state, err := c.admin.Cluster(t.Context())
+			state, err := admin.New(c.admin).Cluster(t.Context())
 			return err == nil && state.RulesLevel >= registry.MinServingRules
 		})
 		f(t, c)

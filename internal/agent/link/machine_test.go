@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -45,7 +46,7 @@ func TestRestartContinuesTheEpoch(t *testing.T) {
 	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a", "web", "old")
 		epoch := c.epoch("web@a")
-		must(c.admin.Drain(t.Context(), "web@a", epoch))
+		must(admin.New(c.admin).Drain(t.Context(), "web@a", epoch))
 		a.kill()
 		sleep(testTTL * 5 / 6) // less than the interval of heartbeats is left
 		a.successor("web").start().awaitReady(time.Second)
@@ -161,7 +162,7 @@ func TestAgentComesBack(t *testing.T) {
 		a.awaitReady(testTTL)
 
 		t.Log("after an eviction")
-		must(c.admin.Evict(t.Context(), "agent:a"))
+		must(admin.New(c.admin).Evict(t.Context(), "agent:a"))
 		c.awaitState("web@a", "alive", 3*time.Second)
 
 		t.Log("after a partition")

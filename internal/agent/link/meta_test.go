@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/node/config"
 )
@@ -60,7 +61,7 @@ func TestRestartReplacesOnlyTheAgentsOwnMeta(t *testing.T) {
 		}
 		patch := clientsdk.MergeMeta(map[string]string{"rack": "7"})
 		patch.Epoch = first.Epoch
-		must(c.admin.Patch(t.Context(), first.ID, patch))
+		must(admin.New(c.admin).Patch(t.Context(), first.ID, patch))
 		a.kill()
 		a = a.successor()
 		a.config.Version = "v2"

@@ -17,9 +17,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/cmdline"
+	"github.com/rollcall/rollcall/internal/sdk/probing"
 )
 
 // DefaultTimeout is the timeout of a check that names none.
@@ -97,7 +97,7 @@ func (n Network) Run(ctx context.Context, p *catalog.Probe, timeout time.Duratio
 }
 
 func (n Network) runTCP(ctx context.Context, p *catalog.Probe, timeout time.Duration, config *tls.Config) Result {
-	tcp, kind := clientsdk.TCPProbe{Addr: p.TCP, Timeout: timeout, Dial: n.dialAllowed}, "TCP"
+	tcp, kind := probing.TCP{Addr: p.TCP, Timeout: timeout, Dial: n.dialAllowed}, "TCP"
 	if p.TCPUseTLS {
 		tcp.TLS, kind = config, "TCP+TLS"
 	}
@@ -139,8 +139,8 @@ func (n Network) runHTTP(ctx context.Context, p *catalog.Probe, timeout time.Dur
 	return Result{status, head + res.Body[len(res.Body)-keep:]}
 }
 
-func httpProbe(p *catalog.Probe, timeout time.Duration) clientsdk.HTTPProbe {
-	return clientsdk.HTTPProbe{URL: p.HTTP, Method: p.Method, Body: p.Body, FollowRedirects: !p.DisableRedirects, Timeout: timeout}
+func httpProbe(p *catalog.Probe, timeout time.Duration) probing.HTTP {
+	return probing.HTTP{URL: p.HTTP, Method: p.Method, Body: p.Body, FollowRedirects: !p.DisableRedirects, Timeout: timeout}
 }
 
 // Streak counts equal results in a row, for the thresholds of a check. As in Consul, the first

@@ -124,7 +124,7 @@ To replace a key without that, add the new one, sign with it, and revoke the old
 }
 
 func completeTicketKeys(r *command.Client, cmd *cobra.Command, begin string) (ids []string) {
-	keys, _ := r.TicketKeys(cmd.Context()) // a completion shows no errors
+	keys, _ := r.Admin().TicketKeys(cmd.Context()) // a completion shows no errors
 	for _, k := range keys {
 		if k.State == wire.TokenActive && strings.HasPrefix(k.ID, begin) {
 			ids = append(ids, k.ID+"\t"+render.Printable(strings.TrimSpace(k.NS+" "+k.Name)))

@@ -156,7 +156,7 @@ func repinToken(cmd *cobra.Command, file *secretFile) error {
 }
 
 func completeTokens(r *command.Client, cmd *cobra.Command, begin string) (ids []string) {
-	tokens, err := r.Tokens(cmd.Context())
+	tokens, err := r.Admin().Tokens(cmd.Context())
 	if err != nil {
 		return nil
 	}

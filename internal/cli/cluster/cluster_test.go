@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 )
@@ -37,7 +38,7 @@ func TestTransferNamesTheNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if err := c.TransferTo(t.Context(), "n2"); err != nil {
+	if err := admin.New(c).TransferTo(t.Context(), "n2"); err != nil {
 		t.Error(err)
 	}
 	if want := "POST /v1/cluster/transfer to=n2"; len(f.RequestLines()) != 2 || f.RequestLines()[0] != want || f.RequestLines()[1] != want {

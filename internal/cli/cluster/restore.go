@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 )
 
 // restoreCommand is rollcall cluster restore.
@@ -85,7 +85,7 @@ func (c *restoreCommand) restoreBackup(cmd *cobra.Command, r *command.Client, ar
 	}
 	if got.Backup.ClusterID != current.ClusterID && c.HasPin() {
 		fmt.Fprintln(cmd.ErrOrStderr(), "The tokens of the backup are valid here, also those that were revoked after it was made: check rollcall token list.")
-		if _, err := r.Access(cmd.Context()); command.ReasonOf(err) == wire.ReasonRevokedToken {
+		if _, err := r.Admin().Access(cmd.Context()); command.ReasonOf(err) == wire.ReasonRevokedToken {
 			fmt.Fprintln(cmd.ErrOrStderr(), "The token of this command is revoked now, because it was revoked in the backup: continue with an admin token of the old cluster.")
 		}
 	}
@@ -96,7 +96,7 @@ func (c *restoreCommand) restoreBackup(cmd *cobra.Command, r *command.Client, ar
 // checkRestoreRole refuses a token whose role cannot restore. The node's own refusal would name
 // the role for reading the cluster's status, or come after the confirmation.
 func checkRestoreRole(ctx context.Context, r *command.Client) error {
-	if access, err := r.Access(ctx); err == nil && access.Token != nil && access.Token.Role != wire.RoleAdmin {
+	if access, err := r.Admin().Access(ctx); err == nil && access.Token != nil && access.Token.Role != wire.RoleAdmin {
 		return wire.NewProblem(wire.CodeForbidden, "token "+access.Token.ID+" may not restore a backup: use a token of the role admin")
 	}
 	return nil
@@ -117,7 +117,7 @@ func (c *restoreCommand) uploadBackup(cmd *cobra.Command, r *command.Client, sou
 		p.done.Store(0)
 		return io.TeeReader(backup, p), nil
 	}
-	answer, _, err := r.Bulk(cmd.Context(), "POST", wire.PathRestore, query, &clientsdk.Body{Media: wire.TypeBackup, Size: size, Open: open})
+	answer, _, err := r.Bulk(cmd.Context(), "POST", wire.PathRestore, query, &call.Body{Media: wire.TypeBackup, Size: size, Open: open})
 	p.finish()
 	if cause := context.Cause(cmd.Context()); cause != nil {
 		return nil, fmt.Errorf("%w: the cluster may still restore the backup", cause)

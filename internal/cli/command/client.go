@@ -7,8 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -18,9 +18,12 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/apipath"
+	"github.com/rollcall/rollcall/internal/sdk/call"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -36,6 +39,14 @@ func NewClient(config clientsdk.Config) (*Client, error) {
 		return nil, exit.WithCode(exit.Usage, cmp.Or(errors.Unwrap(err), err)) // without the SDK's prefix
 	}
 	return &Client{client}, nil
+}
+
+// Admin returns the calls of an operator.
+func (r *Client) Admin() *admin.Client { return admin.New(r.Client) }
+
+// Bulk sends a request whose body or response is too large for Call. See [call.Caller].
+func (r *Client) Bulk(ctx context.Context, method, path string, query url.Values, body *call.Body) (io.ReadCloser, http.Header, error) {
+	return private.Of(r.Client).Bulk(ctx, method, path, query, body)
 }
 
 // Request is one HTTP request to the cluster.

@@ -220,7 +220,7 @@ func (c *Connection) tokenNamespaces(ctx context.Context) []string {
 	}
 	defer r.Close()
 
-	if access, err := r.Access(ctx); err == nil && access.Token != nil {
+	if access, err := r.Admin().Access(ctx); err == nil && access.Token != nil {
 		return access.Token.Namespaces
 	}
 	return nil

@@ -29,7 +29,7 @@ const adviceOperatorToken = "run doctor with a token of the role operator or adm
 // queryAccess asks the node what it makes of the token, and which clients are not secured
 // yet. Some proxies hide that route; v.access stays nil then.
 func (v *endpointReport) queryAccess(ctx context.Context, r *command.Client) {
-	access, err := r.Access(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
+	access, err := r.Admin().Access(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
 		if conn, ok := info.Conn.(*tls.Conn); ok {
 			v.tlsExpiry = wire.Time(conn.ConnectionState().PeerCertificates[0].NotAfter.UnixMilli())
 		}
@@ -39,7 +39,7 @@ func (v *endpointReport) queryAccess(ctx context.Context, r *command.Client) {
 	}
 	v.access = &access
 	if access.Mode == wire.AccessOptional || access.Rotating {
-		v.unsecured, v.unlisted = r.UnsecuredClients(ctx)
+		v.unsecured, v.unlisted = r.Admin().UnsecuredClients(ctx)
 	}
 }
 

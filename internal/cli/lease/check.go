@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/probing"
 )
 
 const checkUsage = "renew only while tcp://HOST:PORT or http://… responds; may be repeated: one successful check is enough"
@@ -31,7 +32,7 @@ func parseChecks(checks []string) (clientsdk.Probe, error) {
 	if len(probes) == 0 {
 		return nil, nil
 	}
-	return clientsdk.Any(probes...), nil
+	return probing.Any(probes...), nil
 }
 
 // runCheckCmd runs the shell command of --check-cmd. It discards the output, which could carry

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
@@ -40,7 +41,7 @@ func (c *runCommand) outwaitPredecessors(ctx context.Context, r *clientsdk.Clien
 	if c.id == "" {
 		return nil
 	}
-	events, err := r.History(ctx, c.id, 0, clientsdk.AtLeast(lease.Revision()))
+	events, err := admin.New(r).History(ctx, c.id, 0, clientsdk.AtLeast(lease.Revision()))
 	rest := predecessorsRest(events, epoch)
 	switch {
 	case ctx.Err() != nil:

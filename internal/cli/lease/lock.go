@@ -21,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/cli/supervise"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 )
 
 // lockCommand is rollcall lock.
@@ -276,7 +277,7 @@ func (c *lockCommand) within(ctx context.Context, d time.Duration) (context.Cont
 
 // describe says why the lock is not free. It returns a text even with an error.
 func (c *lockCommand) describe(ctx context.Context, r *clientsdk.Client) (string, error) {
-	lock, err := r.LockState(ctx, c.name, clientsdk.Leader)
+	lock, err := r.LockState(ctx, c.name, call.Leader)
 	switch {
 	case err == nil && len(lock.Holders) > 0:
 		return describeHolders(lock.Holders), nil

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/supervise"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -25,7 +26,7 @@ func (c *lockCommand) try(ctx context.Context, r *clientsdk.Client, options []cl
 		attempt, cancel := c.within(ctx, max(c.wait, timeout))
 		var err error
 		if !c.forever && c.wait == 0 { // unlike TryAcquire, a read logs nothing, and gives up after a few tries
-			_, err = r.LockState(attempt, c.name, clientsdk.Leader)
+			_, err = r.LockState(attempt, c.name, call.Leader)
 		}
 		if (clientsdk.IsRetryable(err) || attempt.Err() != nil) && ctx.Err() == nil && time.Now().Before(giveUp) {
 			cancel()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/sdk/probing"
 )
 
 // prepareChecks sets c.checks up from --check, --check-cmd and --start-timeout.
@@ -24,7 +25,7 @@ func (c *lockCommand) prepareChecks(cmd *cobra.Command) error {
 	case f.Changed("check-cmd") && strings.TrimSpace(c.checkCmd) == "":
 		return exit.Usagef("--check-cmd is empty: want a shell command")
 	case c.checkCmd != "" && probe != nil:
-		probe = clientsdk.All(probe, shell)
+		probe = probing.All(probe, shell)
 	case c.checkCmd != "":
 		probe = shell
 	case probe == nil && f.Changed("start-timeout"):

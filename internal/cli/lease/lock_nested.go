@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/supervise"
+	"github.com/rollcall/rollcall/internal/sdk/call"
 )
 
 // envHolders lists the lock commands under which a process was started, separated by commas.
@@ -48,7 +49,7 @@ func (c *lockCommand) refuseDeadlock(ctx context.Context, r *clientsdk.Client) e
 	if len(outer) == 0 {
 		return nil
 	}
-	lock, err := r.LockState(ctx, c.name, clientsdk.Leader)
+	lock, err := r.LockState(ctx, c.name, call.Leader)
 	slots, taken := c.limit, 0
 	for _, h := range outer {
 		if err == nil && slices.ContainsFunc(lock.Holders, func(l wire.Lease) bool { return l.ID == h.id }) {

@@ -111,7 +111,7 @@ func (c *mailboxCommand) ackMessages(cmd *cobra.Command, r *command.Client, args
 	if c.ack.IDs = args[1:]; (c.ack.UpTo != 0) == (len(c.ack.IDs) != 0) {
 		return exit.Usagef("%s needs either --up-to or messages", command.Name(cmd))
 	}
-	done, err := r.Ack(cmd.Context(), args[0], c.ack)
+	done, err := r.Admin().Ack(cmd.Context(), args[0], c.ack)
 	if err != nil {
 		return err
 	}

@@ -241,7 +241,7 @@ func (c *recvCommand) ackPrinted(cmd *cobra.Command, r *command.Client, id strin
 	if len(c.unacked) == 0 {
 		return nil
 	}
-	done, err := r.Ack(cmd.Context(), id, wire.Ack{Epoch: c.epoch, IDs: c.unacked})
+	done, err := r.Admin().Ack(cmd.Context(), id, wire.Ack{Epoch: c.epoch, IDs: c.unacked})
 	if err != nil {
 		return fmt.Errorf("acknowledge: %w", err)
 	}

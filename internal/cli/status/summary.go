@@ -128,7 +128,7 @@ func (c *statusCommand) fetchSummary(ctx context.Context, r *command.Client) (*s
 // readCluster returns nil if the cluster cannot be read. It does not ask with a token that may not, since
 // the refusal would be audited.
 func readCluster(ctx context.Context, r *command.Client) *wire.Cluster {
-	if access, err := r.Access(ctx); err == nil && access.Token != nil && !slices.Contains(access.Permissions, "cluster:read") {
+	if access, err := r.Admin().Access(ctx); err == nil && access.Token != nil && !slices.Contains(access.Permissions, "cluster:read") {
 		return nil
 	}
 

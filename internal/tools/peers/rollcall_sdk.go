@@ -14,6 +14,8 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 )
 
@@ -42,7 +44,7 @@ func sdkRenewer(config clientsdk.Config, depth int) renewerOpener[*rollcall, dri
 		sent := 0
 		renew := func(ctx context.Context, i int) error {
 			l := leases[(sent+i)%len(leases)]
-			_, err := c.Heartbeat(ctx, l.id, wire.Heartbeat{Epoch: uint64(l.number), Seq: uint64(1 + (sent+i)/len(leases))})
+			_, err := private.Of(c).Heartbeat(ctx, l.id, wire.Heartbeat{Epoch: uint64(l.number), Seq: uint64(1 + (sent+i)/len(leases))})
 			return err
 		}
 		return client{func(ctx context.Context) error {
@@ -102,7 +104,7 @@ func (r *rollcall) countMessages(ctx context.Context, mailbox string) (int, erro
 	}
 	defer c.Close()
 
-	counts, err := c.Mailbox(ctx, mailbox, clientsdk.Linearizable)
+	counts, err := admin.New(c).Mailbox(ctx, mailbox, clientsdk.Linearizable)
 	if err != nil {
 		return 0, err
 	}
@@ -170,7 +172,7 @@ func (r *rollcall) invite(ctx context.Context, rooms int, order arrivalOrder) (p
 				return err
 			}
 			defer c.Close()
-			_, err = c.Access(ctx)
+			_, err = admin.New(c).Access(ctx)
 			return err
 		})
 	})

@@ -1,4 +1,4 @@
-package clientsdk
+package probing
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package clientsdk
+package probing
 
 import (
 	"context"
@@ -28,15 +28,15 @@ func TestHTTPProbeOptions(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	p := HTTPProbe{URL: server.URL + "/moved", Method: "POST", Header: http.Header{"host": {"shop"}, "x-a": {"1", "2"}}, Body: "ping"}
+	p := HTTP{URL: server.URL + "/moved", Method: "POST", Header: http.Header{"host": {"shop"}, "x-a": {"1", "2"}}, Body: "ping"}
 	if err := p.Check(t.Context()); err == nil || !strings.Contains(err.Error(), "307") {
 		t.Errorf("without FollowRedirects: %v", err)
 	}
 	p.FollowRedirects = true
-	if res, err := p.Fetch(t.Context()); err != nil || res != (ProbeResponse{StatusCode: 200, Status: "200 OK", Body: "POST shop [1 2] ping"}) {
+	if res, err := p.Fetch(t.Context()); err != nil || res != (Response{StatusCode: 200, Status: "200 OK", Body: "POST shop [1 2] ping"}) {
 		t.Errorf("Fetch = %+v, %v", res, err)
 	}
-	if res, err := (HTTPProbe{URL: server.URL + "/long"}).Fetch(t.Context()); err != nil || len(res.Body) != maxProbeBody {
+	if res, err := (HTTP{URL: server.URL + "/long"}).Fetch(t.Context()); err != nil || len(res.Body) != maxProbeBody {
 		t.Errorf("read %d bytes, %v", len(res.Body), err)
 	}
 }
@@ -48,7 +48,7 @@ func TestProbesVerifyCertificates(t *testing.T) {
 	defer server.Close()
 	roots := server.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs
 	for config, valid := range map[*tls.Config]bool{{}: false, {RootCAs: roots}: true, {RootCAs: roots, ServerName: "other.test"}: false} {
-		for _, probe := range []Probe{HTTPProbe{URL: server.URL, TLS: config}.Check, TCPProbe{Addr: server.Listener.Addr().String(), TLS: config}.Check} {
+		for _, probe := range []Probe{HTTP{URL: server.URL, TLS: config}.Check, TCP{Addr: server.Listener.Addr().String(), TLS: config}.Check} {
 			if err := probe(t.Context()); (err == nil) != valid {
 				t.Errorf("with roots: %v, for the name %q: %v", config.RootCAs != nil, config.ServerName, err)
 			}
@@ -69,8 +69,8 @@ func TestTimeoutEndsDialAndHandshake(t *testing.T) {
 		}
 		for _, dial := range []func(context.Context, string, string) (net.Conn, error){hang, silent} {
 			for _, probe := range []Probe{
-				HTTPProbe{URL: "https://shop.test", Timeout: time.Second, Dial: dial}.Check,
-				TCPProbe{Addr: "shop.test:443", Timeout: time.Second, Dial: dial, TLS: &tls.Config{}}.Check,
+				HTTP{URL: "https://shop.test", Timeout: time.Second, Dial: dial}.Check,
+				TCP{Addr: "shop.test:443", Timeout: time.Second, Dial: dial, TLS: &tls.Config{}}.Check,
 			} {
 				began := time.Now()
 				if err := probe(context.Background()); err == nil || time.Since(began) != time.Second {
@@ -88,12 +88,12 @@ func TestErrorOfAnHTTPProbeHasNoCredentials(t *testing.T) {
 	target := "http://secret:secret@" + host + "/health?key=secret#secret"
 	refuse := func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }
 
-	for _, p := range []HTTPProbe{{URL: target}, {URL: target, Dial: refuse}} {
+	for _, p := range []HTTP{{URL: target}, {URL: target, Dial: refuse}} {
 		if text := fmt.Sprint(p.Check(t.Context())); strings.Contains(text, "secret") || !strings.Contains(text, "probe http://"+host+"/health: ") {
 			t.Errorf("got %s", text)
 		}
 	}
-	if err := (HTTPProbe{URL: "http://me:secret@bad host/"}).Check(t.Context()); err == nil || strings.Contains(err.Error(), "secret") {
+	if err := (HTTP{URL: "http://me:secret@bad host/"}).Check(t.Context()); err == nil || strings.Contains(err.Error(), "secret") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -1,4 +1,4 @@
-package clientsdk
+package probing
 
 import (
 	"context"
@@ -57,7 +57,7 @@ func TestProbeKeepsItsSecretsOnItsHost(t *testing.T) {
 		{"http://shop.test", "http://other.test/?to=/final", true},
 		{"http://shop.test", "http://other.test/?to=http://shop.test/", true},
 	} {
-		res, err := HTTPProbe{
+		res, err := HTTP{
 			URL:             c.from + "/?key=secret&to=" + url.QueryEscape(c.to),
 			Method:          http.MethodPost,
 			Header:          http.Header{"X-Key": {"secret"}, "User-Agent": {"secret"}, "Host": {"secret.test"}},
