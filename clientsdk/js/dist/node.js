@@ -94,6 +94,7 @@ var Notifier = class {
 
 // src/reason.ts
 var ownReason = /* @__PURE__ */ Symbol.for("rollcall.Failure");
+var maxReason = 256;
 var identifier = /^[A-Za-z_$][\w$]{0,63}$/;
 var systemCode = /^E[A-Z][A-Z0-9_]{1,48}$/;
 var clientFile = /(^|\/)(rollcall|(js|client)\/dist\/node)\.js$/;
@@ -107,6 +108,14 @@ function describe(thrown) {
   } catch {
     return "a thrown object";
   }
+}
+function textOf(reason) {
+  return isError(reason) ? describe(reason) : String(reason);
+}
+function fitReason(reason) {
+  const printable = textOf(reason).slice(0, maxReason).replace(new RegExp("\\p{Cc}", "gu"), " ").replace(new RegExp("\\p{Cs}", "gu"), "");
+  const { read } = new TextEncoder().encodeInto(printable, new Uint8Array(maxReason));
+  return printable.slice(0, read);
 }
 function isError(value) {
   return value instanceof Error || Object.prototype.toString.call(value) === "[object Error]";
@@ -140,13 +149,68 @@ function locate(frame) {
   return /^(\/|[A-Za-z]:\/|[\w-]+:\/\/.*\/)/.test(path) ? [{ path, line }] : [];
 }
 
+// src/node/blocking.ts
+import { Worker } from "node:worker_threads";
+var program = `
+const { once } = require('node:events');
+const { setTimeout: sleep } = require('node:timers/promises');
+const { batches, done } = require('node:worker_threads').workerData;
+
+const maxSockets = 8;
+const headStart = 300; // ms without a response, after which the next node is tried too
+
+async function sendTo({ url, token, ca }, method, pending) {
+  const { protocol, pathname } = new URL(url);
+  const http = require(protocol === 'https:' ? 'node:https' : 'node:http');
+  const secureContext = ca && require('node:tls').createSecureContext({ ca, allowPartialTrustChain: true });
+  const agent = new http.Agent({ keepAlive: true, maxSockets, secureContext });
+  const headers = { 'user-agent': 'rollcall-js', ...(token && { authorization: 'Bearer ' + token }) };
+
+  await Promise.all([...pending].map(async (path) => {
+    const request = http.request(url, { method, path: pathname.replace(/[/]+$/, '') + path, headers, agent });
+    const [response] = await once(request.on('error', () => {}).end(), 'response');
+    const { statusCode } = response.resume();
+    if (statusCode >= 500 || statusCode === 429) throw new Error('HTTP ' + statusCode);
+    pending.delete(path);
+  }));
+}
+
+async function whileResponsesArrive(pending) {
+  for (let size; size !== pending.size; await sleep(headStart)) size = pending.size;
+}
+
+function sendToAny([target, ...others], method, pending) {
+  const sent = sendTo(target, method, pending);
+  if (others.length === 0) return sent;
+
+  const next = Promise.race([sent.catch(() => {}), whileResponsesArrive(pending)]).then(() => pending.size > 0 && sendToAny(others, method, pending));
+  return Promise.any([sent, next]);
+}
+
+Promise.allSettled(batches.map(async ({ targets, method, paths }) => sendToAny(targets, method, new Set(paths)))).then(() => {
+  Atomics.store(done, 0, 1);
+  Atomics.notify(done, 0);
+});
+`;
+function sendBlocking(batches, timeout) {
+  try {
+    const done = new Int32Array(new SharedArrayBuffer(4));
+    const thread = new Worker(program, { eval: true, execArgv: [], env: {}, workerData: { batches, done } });
+    thread.on("error", () => void 0).unref();
+    Atomics.wait(done, 0, 0, timeout);
+  } catch {
+  }
+}
+
 // src/node/crash.ts
 var maxExitDelay = 5e3;
-var clients = /* @__PURE__ */ new Set();
+var reportTimeout = 3e3;
+var orderlyCodes = [0, 130, 143];
+var clients = /* @__PURE__ */ new Map();
 var uncaught;
-function reportCrashes(client) {
+function reportCrashes(client, access) {
   if (clients.size === 0) process.on("uncaughtExceptionMonitor", noteError).on("exit", leaveAsFailed);
-  clients.add(client);
+  clients.set(client, access);
   client.on("state", () => {
     if (!client.closed || !clients.delete(client) || clients.size > 0) return;
     process.off("uncaughtExceptionMonitor", noteError).off("exit", leaveAsFailed);
@@ -155,9 +219,38 @@ function reportCrashes(client) {
 function noteError(error, origin) {
   uncaught = { reason: `${origin === "unhandledRejection" ? "unhandled rejection" : "uncaught exception"}: ${describe(error)}`, at: performance.now() };
 }
+function reasonFor(code) {
+  if (code !== 0 && uncaught && performance.now() - uncaught.at <= maxExitDelay) return fitReason(uncaught.reason);
+  return orderlyCodes.includes(code) ? void 0 : `exit code ${code}`;
+}
 function leaveAsFailed(code) {
-  if (code === 0 || !uncaught || performance.now() - uncaught.at > maxExitDelay) return;
-  for (const client of clients) client.crash(uncaught.reason);
+  const reason = reasonFor(Number(code));
+  if (reason === void 0) return;
+  const batches = [];
+  for (const [client, access] of clients) {
+    const leaves = leavesOf(client, reason);
+    if (leaves.length === 0) continue;
+    sendOnSession(client, leaves);
+    batches.push({ method: "DELETE", paths: leaves.map((leave) => pathOf(leave, access.ns)), targets: access.targets() });
+  }
+  if (batches.length > 0) sendBlocking(batches, reportTimeout);
+}
+function leavesOf(client, reason) {
+  const granted = [...client.leases].filter(({ isGranted }) => isGranted);
+  return granted.map(({ id, epoch, state, failure }) => {
+    const why = state === "disconnected" ? failure : reason;
+    return why === void 0 ? { id, epoch } : { id, epoch, failed: true, reason: why };
+  });
+}
+function sendOnSession({ socket }, leaves) {
+  if (!socket) return;
+  socket.connection?.cork?.();
+  for (const leave of leaves) socket.call({ op: "leave", ...leave }).catch(() => void 0);
+  socket.connection?.uncork?.();
+}
+function pathOf({ id, ...fields }, ns) {
+  const query = Object.entries({ ...fields, ns: ns ?? "default" }).map(([name, value]) => `${name}=${encodeURIComponent(value)}`);
+  return `/v1/leases/${encodeURIComponent(id)}?${query.join("&")}`;
 }
 
 // src/node/credentials.ts
@@ -296,6 +389,14 @@ function parseEndpoints(list, trust) {
   if (texts.length === 0) throw new TypeError("the list of addresses is empty: name the nodes, or leave out addr and ROLLCALL_ADDR");
   return texts.map((text) => new Endpoint(parseAddress(text, trust), trust));
 }
+function targetsOf(endpoints, trust, preferred) {
+  const pinned = endpoints.map((endpoint) => endpoint.authorityFor(trust)).find(Boolean) ?? "";
+  const ca = pinned + trust.authorities || void 0;
+  const host = preferred && new URL(preferred).host;
+  const isPreferred = ({ url }) => Number(url.host === host);
+  const allowed = endpoints.filter((endpoint) => endpoint.mayGet(trust));
+  return allowed.sort((a, b) => isPreferred(b) - isPreferred(a)).map(({ url }) => ({ url: url.href, token: trust.token, ca }));
+}
 function parseAddress(text, { pin, authorities }) {
   let full = net.isIPv6(text) ? `[${text}]` : text;
   if (!text.includes("://")) {
@@ -337,6 +438,14 @@ var Endpoint = class {
     const options = { method, path: this.url.pathname.replace(/\/+$/, "") + target, headers, agent: this.#pool.agent, signal, dialSignal: signal };
     return this.#protocol.request(this.url, options);
   }
+  /** Returns the PEM of the CA that the token names, if this node has been verified with it. */
+  authorityFor({ pin }) {
+    return this.#verified?.trust.pin === pin ? this.#verified?.pinned : void 0;
+  }
+  /** A token that names a CA travels in plain text only within this machine. */
+  mayGet({ pin }) {
+    return !pin || this.#protocol === https || /^(localhost|::1|127(\.\d+){3})$/.test(this.#address.host);
+  }
   close() {
     this.#pool?.agent.destroy();
   }
@@ -345,8 +454,8 @@ var Endpoint = class {
     const createConnection = ({ dialSignal }, done) => void this.#connect(trust, dialSignal).then((socket) => done(null, socket.setNoDelay()), done);
     return Object.assign(new this.#protocol.Agent(options), { createConnection });
   }
-  #refusePlainText({ pin }) {
-    if (!pin || this.#protocol === https || /^(localhost|::1|127(\.\d+){3})$/.test(this.#address.host)) return;
+  #refusePlainText(trust) {
+    if (this.mayGet(trust)) return;
     throw new RollcallError("untrusted", `the token is not sent in plain text to another machine: write https://${this.url.host}`);
   }
   async #connect(trust, signal) {
@@ -359,7 +468,7 @@ var Endpoint = class {
     const pinned = trust.pin ? takeAuthority(await this.#handshake("unverified", signal), trust.pin) : "";
     const context = tls.createSecureContext({ ca: pinned + trust.authorities || void 0, allowPartialTrustChain: true });
     const socket = await this.#handshake(context, signal);
-    this.#verified = { trust, context };
+    this.#verified = { trust, pinned, context };
     return socket;
   }
   async #handshake(context, signal) {
@@ -599,7 +708,7 @@ function lacksHost({ address, port }) {
 
 // src/node/serve.ts
 var signals = ["SIGTERM", "SIGINT"];
-var reportTimeout = 5e3;
+var reportTimeout2 = 5e3;
 var leaveTimeout = 1e3;
 var listenTimeout = 2e3;
 var idleCheck = 100;
@@ -609,7 +718,7 @@ async function serve(client, registration, source, options = {}) {
   if (!(drainDelay >= 0 && shutdownTimeout >= 0)) throw new RangeError("drainDelay and shutdownTimeout are in ms, and must not be negative");
   registration = splitAddress(registration);
   const server = await listen(source, registration.port).catch(async (error) => {
-    await within(reportTimeout, reportFailedStart(client, registration, error), () => void 0).catch(() => void 0);
+    await within(reportTimeout2, reportFailedStart(client, registration, error), () => void 0).catch(() => void 0);
     throw error;
   });
   const stop = new Notifier();
@@ -716,7 +825,7 @@ async function connectFromEnv(options = {}) {
   const client = await connect(endpoints.map(({ url }) => url), { ...options, ns, WebSocket, background: true, dialer: { dial, reloads: credentials.reloads } });
   const requests = new Requests(endpoints, credentials, ns, timeout);
   client.on("state", () => client.closed && requests.close(client.closed));
-  reportCrashes(client);
+  reportCrashes(client, { ns, targets: () => targetsOf(endpoints, credentials.current(), client.socket?.url) });
   return Object.assign(client, { request: requests.send.bind(requests), serve: serve.bind(void 0, client) });
 }
 async function importWS() {

@@ -92,6 +92,9 @@ function needsOwner(method: string): TypeError {
 
 /** A connection to a cluster. `connect` returns one. */
 export class Client extends Emitter<ClientEvents> {
+  /** @internal The registered services, until they are released. */
+  readonly leases = new Set<Lease>();
+
   #settings: Settings;
   #session: Session;
   #watches: Watches;
@@ -100,7 +103,6 @@ export class Client extends Emitter<ClientEvents> {
   #outbox: Outbox;
   #device: Lease | undefined;
   #status: OwnStatus | undefined;
-  #leases = new Set<Lease>(); // until they are released
   #locks: Locks | undefined;
   #rooms = new Map<string, Membership>();
   #left: string[] = []; // the rooms that were left last
@@ -143,6 +145,11 @@ export class Client extends Emitter<ClientEvents> {
   /** @internal Why the client has ended for good. */
   get closed(): Error | undefined {
     return this.#session.closed;
+  }
+
+  /** @internal */
+  get socket(): Socket | undefined {
+    return this.#session.socket;
   }
 
   override on<Name extends keyof ClientEvents>(name: Name, listener: Listener<ClientEvents[Name]>): () => void {
@@ -230,8 +237,8 @@ export class Client extends Emitter<ClientEvents> {
     if (parent && !(parent.id && parent.epoch)) throw new TypeError('parent must be the lock that lead passes to its function');
     const child = parent && { id: registration.id ?? `${parent.id}.${uuid().slice(-6)}`, parent: { id: parent.id, epoch: parent.epoch } };
     const lease = new Lease(this.#session, { ...splitAddress(registration), ...child, ttl_ms: ttl }, options);
-    this.#leases.add(lease);
-    lease.on('closed', () => lease.stop().then(() => this.#leases.delete(lease)));
+    this.leases.add(lease);
+    lease.on('closed', () => lease.stop().then(() => this.leases.delete(lease)));
     return lease;
   }
 
@@ -315,7 +322,7 @@ export class Client extends Emitter<ClientEvents> {
   /** Disconnects for good. Registered services leave at once, the device after its grace period, and each lock when its function has ended. */
   close(): Promise<void> {
     const session = this.#session;
-    const leases = [...this.#leases, ...(this.#device ? [this.#device] : [])];
+    const leases = [...this.leases, ...(this.#device ? [this.#device] : [])];
     session.stayAwake();
     return (this.#closing ??= Promise.resolve().then(async () => {
       const briefly = (tasks: unknown[]) => within<unknown>(farewellTimeout + 2 * session.roundTrip, Promise.allSettled(tasks), () => undefined);
@@ -335,11 +342,6 @@ export class Client extends Emitter<ClientEvents> {
   async #finish(lease: Lease, socket: Socket): Promise<void> {
     await lease.inbox.finish(socket);
     if (lease !== this.#device) await socket.call({ op: 'leave', id: lease.id, epoch: lease.epoch });
-  }
-
-  /** @internal Tells the cluster of a crash before it returns, because the process is exiting. Locks expire: their work may run in other processes. */
-  crash(reason: string): void {
-    for (const lease of this.#leases) lease.crash(reason);
   }
 
   /** @internal */

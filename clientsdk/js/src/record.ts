@@ -56,6 +56,8 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
   readonly registered: Promise<void>;
   /** @internal Why the registration is still being tried. */
   refusal: Error | undefined;
+  /** @internal The reason of a leave as failed. */
+  failure: string | undefined;
 
   #session: Session;
   #desired: Desired;
@@ -76,7 +78,6 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
   #overdue = new Abort(); // ends the attempts to release the lease
   #endRelease: (() => void) | undefined;
   #reason: Error | undefined;
-  #failure: string | undefined; // the reason of a leave as failed
   #writing = false;
   #registering: Promise<void> | undefined; // its own request, or its device's join
   #evicted: RollcallError | undefined; // of a membership, until the client knows why
@@ -111,6 +112,11 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
     return this.#state;
   }
 
+  /** @internal The lease is believed to be alive. */
+  get isGranted(): boolean {
+    return this.#grant !== undefined;
+  }
+
   /** @internal The lease is being restored, and neither it nor its parent is refused. */
   get isReturning(): boolean {
     return this.#state === 'reconnecting' && !this.refusal && !this.#parent?.refusal;
@@ -135,7 +141,7 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
 
   /** Ends the lease; with `failed` its end counts as a death. After a timeout the client keeps trying. */
   async leave({ failed = false, reason = '' }: LeaveOptions = {}): Promise<void> {
-    if (failed) this.#failure ??= fitReason(reason);
+    if (failed) this.failure ??= fitReason(reason);
     await this.#session.limit('leave', () => this.stop());
   }
 
@@ -143,12 +149,6 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
   async stop(): Promise<void> {
     this.#close(undefined);
     await this.#task;
-  }
-
-  /** @internal Sends a leave as failed at once, if there is a socket. Otherwise the lease expires. */
-  crash(reason: string): void {
-    if (!this.#grant || this.#closed) return;
-    this.#session.socket?.call({ op: 'leave', id: this.#id, epoch: this.#epoch, failed: true, reason: fitReason(reason) }).catch(() => undefined);
   }
 
   /** @internal Follows the session, and starts the first registration. */
@@ -370,7 +370,7 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
   async #release(): Promise<void> {
     if (!this.#grant) return;
     try {
-      await release(this.#session, this.#grant, this.#failure, this.#overdue);
+      await release(this.#session, this.#grant, this.failure, this.#overdue);
     } catch (error) {
       if (!isGone(error) && !this.#session.closed && !this.#reason && !this.#overdue.aborted) this.#session.report(error);
     }

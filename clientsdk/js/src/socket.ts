@@ -91,7 +91,10 @@ function dial(WebSocket: WebSocketConstructor, url: string): WebSocket {
 export class Socket {
   /** Resolves with the reason when the socket can no longer be used. */
   readonly ended: Promise<RollcallError>;
+  readonly url: string;
   reason: RollcallError | undefined;
+  /** Undefined in a browser, and until the handshake is done. */
+  connection: Connection | undefined;
   /** Called once, when the handshake is done. */
   onOpen: (() => void) | undefined;
   /** When the last frame arrived. */
@@ -102,8 +105,6 @@ export class Socket {
   readonly window = new Window(sessionWindow);
 
   #ws: WebSocket & Partial<NodeWebSocket>;
-  #connection: Connection | undefined;
-  #url: string;
   #ns: string | undefined;
   #onPush: (push: Push) => void;
   #resolveEnded!: (reason: RollcallError) => void;
@@ -123,16 +124,16 @@ export class Socket {
   #cancelProbe: (() => void) | undefined;
 
   constructor(WebSocket: WebSocketConstructor, url: string, ns: string | undefined, onPush: (push: Push) => void) {
-    this.#url = url;
+    this.url = url;
     this.#ns = ns;
     this.#onPush = onPush;
     this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
     this.#ws = dial(WebSocket, url);
-    this.#ws.on?.('upgrade', ({ socket }) => (this.#connection = socket));
+    this.#ws.on?.('upgrade', ({ socket }) => (this.connection = socket));
     this.#ws.onopen = () => {
       this.#openedAt = performance.now();
       this.#beganAt = Date.now();
-      batchWrites(this.#connection); // the credential, and the requests that follow it at once
+      batchWrites(this.connection); // the credential, and the requests that follow it at once
       for (const text of this.#unsent ?? []) this.#ws.send(text);
       this.#unsent = undefined;
       this.onOpen?.();
@@ -160,17 +161,17 @@ export class Socket {
 
   /** An estimate of roundTrip before the first response. TCP, TLS and the upgrade take one each. */
   get handshakeTrip(): number {
-    return Math.round((this.#openedAt - this.#dialedAt) / (this.#url.startsWith('wss:') ? 3 : 2));
+    return Math.round((this.#openedAt - this.#dialedAt) / (this.url.startsWith('wss:') ? 3 : 2));
   }
 
   /** The connection may still lack its TLS handshake. Only the package `ws` shows that the upgrade was sent. */
   get awaitsTLS(): boolean {
-    return this.#url.startsWith('wss:') && !this.#openedAt && !this.#ws._req?.writableFinished;
+    return this.url.startsWith('wss:') && !this.#openedAt && !this.#ws._req?.writableFinished;
   }
 
   /** Changes whenever something arrives. With the package `ws`, a piece of a frame is enough. */
   get progress(): number {
-    return this.#received + (this.#connection?.bytesRead ?? 0);
+    return this.#received + (this.connection?.bytesRead ?? 0);
   }
 
   /** The length of the requests that have no response yet. */
@@ -180,7 +181,7 @@ export class Socket {
 
   /** Returns the address of this end of the connection. A browser does not know it. */
   async localAddress(): Promise<string | undefined> {
-    return this.#connection?.localAddress ?? addressTowards(new URL(this.#url).hostname.replace(/[[\]]/g, ''));
+    return this.connection?.localAddress ?? addressTowards(new URL(this.url).hostname.replace(/[[\]]/g, ''));
   }
 
   /** Keeps back all frames but the response to the first request, until release. */
@@ -328,7 +329,7 @@ export class Socket {
 
   #end(why: string, cause?: Error): boolean {
     if (this.reason) return false;
-    this.reason = new RollcallError('disconnected', `${this.#url}: ${why}`, { cause });
+    this.reason = new RollcallError('disconnected', `${this.url}: ${why}`, { cause });
     this.#cancelProbe?.();
     this.#unwatchSleep?.();
     this.#resolveEnded(this.reason);

@@ -6,6 +6,7 @@ import net from 'node:net';
 import tls from 'node:tls';
 import { RollcallError } from '@rollcall/client';
 import { Window } from '../window.js';
+import type { Target } from './blocking.js';
 import { tokenLike, type Trust } from './credentials.js';
 
 /** The class of the package `ws`. */
@@ -26,6 +27,17 @@ export function parseEndpoints(list: string, trust: Trust): Endpoint[] {
   return texts.map((text) => new Endpoint(parseAddress(text, trust), trust));
 }
 
+/** Returns the endpoints that may get the token, beginning with the host of a URL. A pinned CA that one of them has shown is valid for all. */
+export function targetsOf(endpoints: Endpoint[], trust: Trust, preferred: string | undefined): Target[] {
+  const pinned = endpoints.map((endpoint) => endpoint.authorityFor(trust)).find(Boolean) ?? '';
+  const ca = pinned + trust.authorities || undefined;
+
+  const host = preferred && new URL(preferred).host;
+  const isPreferred = ({ url }: Endpoint) => Number(url.host === host);
+  const allowed = endpoints.filter((endpoint) => endpoint.mayGet(trust));
+  return allowed.sort((a, b) => isPreferred(b) - isPreferred(a)).map(({ url }) => ({ url: url.href, token: trust.token, ca }));
+}
+
 function parseAddress(text: string, { pin, authorities }: Trust): URL {
   let full = net.isIPv6(text) ? `[${text}]` : text;
   if (!text.includes('://')) {
@@ -44,7 +56,7 @@ export class Endpoint {
   readonly lanes = { lease: new Window(maxConnections), short: new Window(maxConnections), poll: new Window(Infinity) };
   #protocol: typeof http | typeof https;
   #address: { host: string; port: number };
-  #verified: { trust: Trust; context: tls.SecureContext } | undefined;
+  #verified: { trust: Trust; pinned: string; context: tls.SecureContext } | undefined;
   #pool: { trust: Trust; agent: http.Agent } | undefined;
 
   constructor(url: URL, trust: Trust) {
@@ -73,6 +85,16 @@ export class Endpoint {
     return this.#protocol.request(this.url, options);
   }
 
+  /** Returns the PEM of the CA that the token names, if this node has been verified with it. */
+  authorityFor({ pin }: Trust): string | undefined {
+    return this.#verified?.trust.pin === pin ? this.#verified?.pinned : undefined;
+  }
+
+  /** A token that names a CA travels in plain text only within this machine. */
+  mayGet({ pin }: Trust): boolean {
+    return !pin || this.#protocol === https || /^(localhost|::1|127(\.\d+){3})$/.test(this.#address.host);
+  }
+
   close(): void {
     this.#pool?.agent.destroy();
   }
@@ -84,8 +106,8 @@ export class Endpoint {
     return Object.assign(new this.#protocol.Agent(options), { createConnection });
   }
 
-  #refusePlainText({ pin }: Trust): void {
-    if (!pin || this.#protocol === https || /^(localhost|::1|127(\.\d+){3})$/.test(this.#address.host)) return;
+  #refusePlainText(trust: Trust): void {
+    if (this.mayGet(trust)) return;
     throw new RollcallError('untrusted', `the token is not sent in plain text to another machine: write https://${this.url.host}`);
   }
 
@@ -101,7 +123,7 @@ export class Endpoint {
     // While the secret is being replaced, the pinned CA is not self-signed.
     const context = tls.createSecureContext({ ca: pinned + trust.authorities || undefined, allowPartialTrustChain: true });
     const socket = await this.#handshake(context, signal);
-    this.#verified = { trust, context };
+    this.#verified = { trust, pinned, context };
     return socket;
   }
 

@@ -2,7 +2,7 @@ import { type Client, connect, type ConnectOptions, type Registration, RollcallE
 import { defaultTimeout } from '../time.js';
 import { reportCrashes } from './crash.js';
 import { Credentials } from './credentials.js';
-import { type Endpoint, parseEndpoints, type WS } from './endpoint.js';
+import { type Endpoint, parseEndpoints, targetsOf, type WS } from './endpoint.js';
 import { Requests, type RequestOptions, type Response } from './request.js';
 import { serve, type ServeOptions, type ServerSource } from './serve.js';
 
@@ -49,7 +49,7 @@ export async function connectFromEnv(options: NodeOptions = {}): Promise<NodeCli
   const client = await connect(endpoints.map(({ url }) => url), { ...options, ns, WebSocket, background: true, dialer: { dial, reloads: credentials.reloads } });
   const requests = new Requests(endpoints, credentials, ns, timeout);
   client.on('state', () => client.closed && requests.close(client.closed));
-  reportCrashes(client);
+  reportCrashes(client, { ns, targets: () => targetsOf(endpoints, credentials.current(), client.socket?.url) });
   return Object.assign(client, { request: requests.send.bind(requests), serve: serve.bind(undefined, client) });
 }
 
