@@ -1,9 +1,12 @@
+import { isNode } from './machine.js';
 import type { Socket } from './socket.js';
 
 interface Location {
   address?: string;
   port?: number;
 }
+
+const loopback = /^(::ffff:)?127\.|^::1$/;
 
 /** Separates the port from HOST:PORT, :PORT or [IPv6]:PORT. Any other address is free text, and so is one that contradicts the port. */
 export function splitAddress<T extends Location>(fields: T): T {
@@ -17,8 +20,12 @@ export function lacksHost({ address, port }: Location): boolean {
   return Boolean(port) && /^(0\.0\.0\.0|\[?[0:]*::[0:]*\]?)?$/.test(address ?? '');
 }
 
-/** Adds the address from which this machine reaches the node, if the runtime knows it. Other clients can most likely reach it there. */
-export async function withOwnHost<T extends object>(fields: T, socket: Socket): Promise<T> {
-  const address = await socket.localAddress();
-  return address ? { ...fields, address } : fields;
+/**
+ * Adds the address from which this machine reaches the node, because other clients can most likely reach it there. They cannot if it is a
+ * loopback address, so the host is then left to the node. A browser adds nothing.
+ */
+export function withOwnHost<T extends object>(fields: T, { connection }: Socket): T {
+  const own = connection?.localAddress;
+  const address = own && !loopback.test(own) ? own : '0.0.0.0';
+  return isNode() ? { ...fields, address } : fields;
 }

@@ -37,7 +37,7 @@ export interface Registration {
   /** The cluster generates one by default. */
   id?: string;
   service?: string;
-  /** A host, or HOST:PORT. With a port but no host, Node.js uses the address from which it reaches the cluster. */
+  /** A host, or HOST:PORT. With a port but no host, Node.js uses the address from which it reaches the cluster, or the node's host if that is loopback. */
   address?: string;
   port?: number;
   tags?: string[];

@@ -122,7 +122,7 @@ export class Contender {
     const began = performance.now();
     const maxSilence = Math.max(silence, Number(this.#registration.ttl_ms ?? 0) / 4);
     const attempt = async (socket: Socket) => {
-      if (lacksHost(this.#registration)) this.#registration = await withOwnHost(this.#registration, socket);
+      if (lacksHost(this.#registration)) this.#registration = withOwnHost(this.#registration, socket);
       // A request that was sent outlasts a leave: only its response says which epoch has to be released.
       skipped = !this.sent && (this.ended !== undefined || socket.window.isTooLate(began, this.respondBy));
       if (skipped) return;

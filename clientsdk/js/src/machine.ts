@@ -11,25 +11,34 @@ export interface AsyncStorage<T> {
   disable(): void;
 }
 
-interface UDPSocket {
-  on(event: 'connect' | 'error', listener: () => void): UDPSocket;
-  connect(port: number, host: string): void;
-  address(): { address: string };
-  close(): void;
+/** The connection below a WebSocket. */
+export interface Connection {
+  bytesRead: number;
+  localAddress?: string;
+  alpnProtocol?: unknown;
+  cork?(): void;
+  uncork?(): void;
+  destroy?(error: Error): void;
 }
 
+type Subscribe = (channel: string, listener: (message: never) => void) => void;
+
 interface Modules {
-  dgram: { createSocket(type: 'udp4' | 'udp6'): UDPSocket };
+  diagnostics_channel: { subscribe: Subscribe; unsubscribe: Subscribe };
   os: OS;
   async_hooks: { AsyncLocalStorage: new <T>() => AsyncStorage<T> };
 }
 
 const runtime = globalThis as { process?: { platform?: string; nextTick?(f: () => void): void; getBuiltinModule?<Name extends keyof Modules>(name: Name): Modules[Name] } };
-const os = () => runtime.process?.getBuiltinModule?.('os');
+
+/** Returns a module of Node.js without an import, which a bundler would try to resolve. */
+export function builtin<Name extends keyof Modules>(name: Name): Modules[Name] | undefined {
+  return runtime.process?.getBuiltinModule?.(name);
+}
 
 /** Returns a variable whose value follows asynchronous calls. */
 export function asyncStorage<T>(): AsyncStorage<T> | undefined {
-  const hooks = runtime.process?.getBuiltinModule?.('async_hooks');
+  const hooks = builtin('async_hooks');
   return hooks && new hooks.AsyncLocalStorage<T>();
 }
 
@@ -39,27 +48,15 @@ export function isNode(): boolean {
 }
 
 /** Makes one system call of all writes until no promise is left to continue. Node.js runs a tick that a microtask has queued after the last microtask. */
-export function batchWrites(stream: { cork?(): void; uncork?(): void } | undefined): void {
+export function batchWrites(stream: Connection | undefined): void {
   if (!stream?.cork || !runtime.process?.nextTick) return;
   stream.cork();
   void Promise.resolve().then(() => runtime.process?.nextTick?.(() => stream.uncork?.()));
 }
 
-/** Returns the address from which this machine reaches a host. Connecting a UDP socket sends no packet, so any port will do. */
-export async function addressTowards(host: string): Promise<string | undefined> {
-  for (const type of ['udp4', 'udp6'] as const) {
-    const udp = runtime.process?.getBuiltinModule?.('dgram').createSocket(type);
-    if (!udp) return;
-
-    const address = await new Promise<string | void>((resolve) => udp.on('connect', () => resolve(udp.address().address)).on('error', () => resolve()).connect(7700, host));
-    udp.close();
-    if (address) return address;
-  }
-}
-
 /** Returns a mark and the end of the host's name, which is where the names of pods differ. */
 export function hostLabel(mark: string): string {
-  return mark + (os()?.hostname().replace(/\..*|[^\w-]/g, '').slice(mark.length - 26) || 'host');
+  return mark + (builtin('os')?.hostname().replace(/\..*|[^\w-]/g, '').slice(mark.length - 26) || 'host');
 }
 
 /**
@@ -67,7 +64,7 @@ export function hostLabel(mark: string): string {
  * clocks counts. Without Linux's uptime the second is the wall clock, on which a step forward looks like a sleep.
  */
 export function stopwatch(): () => number {
-  const linux = runtime.process?.platform === 'linux' ? os() : undefined;
+  const linux = runtime.process?.platform === 'linux' ? builtin('os') : undefined;
   const withSleep = () => (linux ? linux.uptime() * 1000 : Date.now());
   const [began, beganWithSleep] = [performance.now(), withSleep()];
   return () => Math.max(performance.now() - began, withSleep() - beganWithSleep);

@@ -290,7 +290,7 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
       this.#askedAt = performance.now();
       const accept = (grant: Grant) => this.#accept(grant, repeated ? undefined : socket);
       const send = (spec: object) => join.send(socket, extend(spec, request), repeated, accept);
-      await this.#desired.register(async (spec) => send(lacksHost(spec) ? await withOwnHost(spec, socket) : spec), repeated);
+      await this.#desired.register((spec) => send(lacksHost(spec) ? withOwnHost(spec, socket) : spec), repeated);
     }, { signal: this.#overdue, weight: writeWeight });
     try {
       await this.#registering;
@@ -387,7 +387,7 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
           if (this.#closed || this.#grant?.epoch !== epoch) return;
           await this.#desired.write(async (body) => {
             const { address = this.#desired.spec.address, port = this.#desired.spec.port } = body;
-            if ((body.address ?? body.port) !== undefined && lacksHost({ address, port })) body = await withOwnHost(body, socket);
+            if ((body.address ?? body.port) !== undefined && lacksHost({ address, port })) body = withOwnHost(body, socket);
             const response = await socket.call<Grant>({ ...body, op: 'update', id: this.#id, epoch });
             if (this.#grant?.epoch !== epoch) throw new RollcallError('lease_ended', 'the next lease needs this update too');
             return response;

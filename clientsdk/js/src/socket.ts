@@ -1,9 +1,10 @@
 import type { Signal } from './abort.js';
 import { extend } from './copy.js';
 import { refusal, RollcallError, toError } from './errors.js';
-import { addressTowards, batchWrites } from './machine.js';
+import { batchWrites, type Connection } from './machine.js';
 import { noteAwake, watchSleep } from './sleep.js';
 import { after, deadline, within } from './time.js';
+import { traceDial } from './undici.js';
 import { Uplink } from './uplink.js';
 import { sessionWindow, Window } from './window.js';
 import type { Frame, Mail, Push, Request, WatchEvent } from './wire.js';
@@ -41,14 +42,6 @@ interface Stream {
   deliver: (event: WatchEvent, stop: () => void) => void;
   stop: () => void;
   end(error?: Error): void;
-}
-
-/** The connection below a socket of the package `ws`. */
-interface Connection {
-  bytesRead: number;
-  localAddress?: string;
-  cork?(): void;
-  uncork?(): void;
 }
 
 /** What a socket of the package `ws` has in addition. */
@@ -93,7 +86,7 @@ export class Socket {
   readonly ended: Promise<RollcallError>;
   readonly url: string;
   reason: RollcallError | undefined;
-  /** Undefined in a browser, and until the handshake is done. */
+  /** Only Node.js exposes it. */
   connection: Connection | undefined;
   /** Called once, when the handshake is done. */
   onOpen: (() => void) | undefined;
@@ -105,6 +98,7 @@ export class Socket {
   readonly window = new Window(sessionWindow);
 
   #ws: WebSocket & Partial<NodeWebSocket>;
+  #stopTrace: () => void;
   #ns: string | undefined;
   #onPush: (push: Push) => void;
   #resolveEnded!: (reason: RollcallError) => void;
@@ -128,9 +122,14 @@ export class Socket {
     this.#ns = ns;
     this.#onPush = onPush;
     this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
-    this.#ws = dial(WebSocket, url);
+
+    const { ws, stop } = traceDial(() => dial(WebSocket, url), (connection) => (this.connection = connection));
+    this.#ws = ws;
+    this.#stopTrace = stop;
     this.#ws.on?.('upgrade', ({ socket }) => (this.connection = socket));
+
     this.#ws.onopen = () => {
+      stop();
       this.#openedAt = performance.now();
       this.#beganAt = Date.now();
       batchWrites(this.connection); // the credential, and the requests that follow it at once
@@ -169,7 +168,7 @@ export class Socket {
     return this.url.startsWith('wss:') && !this.#openedAt && !this.#ws._req?.writableFinished;
   }
 
-  /** Changes whenever something arrives. With the package `ws`, a piece of a frame is enough. */
+  /** Changes whenever something arrives. In Node.js, a piece of a frame is enough. */
   get progress(): number {
     return this.#received + (this.connection?.bytesRead ?? 0);
   }
@@ -177,11 +176,6 @@ export class Socket {
   /** The length of the requests that have no response yet. */
   get unanswered(): number {
     return [...this.#calls.values()].reduce((sum, { length }) => sum + length, 0);
-  }
-
-  /** Returns the address of this end of the connection. A browser does not know it. */
-  async localAddress(): Promise<string | undefined> {
-    return this.connection?.localAddress ?? addressTowards(new URL(this.url).hostname.replace(/[[\]]/g, ''));
   }
 
   /** Keeps back all frames but the response to the first request, until release. */
@@ -316,7 +310,16 @@ export class Socket {
 
   #disconnect(): void {
     this.#ws.close(closeFailover);
-    this.#ws.terminate?.(); // `ws` would keep the process alive for 30 s if the node is dead
+    this.#terminate();
+  }
+
+  /** A WebSocket that waits for a frozen node would keep the process alive. */
+  #terminate(): void {
+    this.#stopTrace();
+    if (this.#ws.terminate) return this.#ws.terminate();
+
+    // Other requests share a connection of HTTP/2. Without an error, undici would keep waiting for a pending one.
+    if (this.connection?.alpnProtocol !== 'h2') this.connection?.destroy?.(this.reason as Error);
   }
 
   /** Tells the node that the client is going away. */
@@ -324,7 +327,7 @@ export class Socket {
     if (!this.#end('closed by the client')) return;
     const closed = new Promise<void>((resolve) => (this.#ws.onclose = () => resolve()));
     this.#ws.close(closeNormal);
-    await within(closeTimeout, closed, () => this.#ws.terminate?.());
+    await within(closeTimeout, closed, () => this.#terminate());
   }
 
   #end(why: string, cause?: Error): boolean {
