@@ -1,10 +1,11 @@
 import { Abort, type Signal } from './abort.js';
 import { splitAddress } from './address.js';
-import { Desired } from './desired.js';
+import { Desired, type Spec } from './desired.js';
 import { call, Emitter, type Listener } from './emitter.js';
 import { hasCode, isKick, RollcallError, toError } from './errors.js';
 import { type FollowOptions, Follows, type Presence } from './follow.js';
 import type { LeadOptions, Lock, NamedLock } from './holder.js';
+import { withHostName } from './host.js';
 import type { Message } from './inbox.js';
 import { Lease } from './lease.js';
 import { Locks } from './locks.js';
@@ -41,6 +42,7 @@ export interface Registration {
   address?: string;
   port?: number;
   tags?: string[];
+  /** Node.js adds the name of its host as `rollcall_host`, unless the lease has a parent. */
   meta?: Meta;
   /** In ms; 10,000 by default. */
   ttl?: number;
@@ -236,7 +238,10 @@ export class Client extends Emitter<ClientEvents> {
     if (this.closed) throw this.closed;
     if (parent && !(parent.id && parent.epoch)) throw new TypeError('parent must be the lock that lead passes to its function');
     const child = parent && { id: registration.id ?? `${parent.id}.${uuid().slice(-6)}`, parent: { id: parent.id, epoch: parent.epoch } };
-    const lease = new Lease(this.#session, { ...splitAddress(registration), ...child, ttl_ms: ttl }, options);
+    const spec: Spec = { ...splitAddress(registration), ...child, ttl_ms: ttl };
+    if (!parent && !spec.owner && !this.#session.tickets) spec.meta = withHostName(spec.meta);
+
+    const lease = new Lease(this.#session, spec, options);
     this.leases.add(lease);
     lease.on('closed', () => lease.stop().then(() => this.leases.delete(lease)));
     return lease;

@@ -10,3 +10,7 @@ export function copy<T>(value: T): T {
 export function extend<A extends object, B extends object>(a: A, b: B): Omit<A, keyof B> & B {
   return Object.assign({}, a, b);
 }
+
+export function isRecord(value: unknown): value is object {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}

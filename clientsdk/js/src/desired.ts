@@ -1,6 +1,6 @@
-import { copy, extend } from './copy.js';
+import { copy, extend, isRecord } from './copy.js';
 import { hasCode, isGone, isTransient } from './errors.js';
-import { fits, type Grant, type Meta, type MetaPatch, patchMeta, type Status } from './wire.js';
+import { fits, type Grant, maxMetaValue, type Meta, type MetaPatch, patchMeta, type Status } from './wire.js';
 import { WriteTimes } from './written.js';
 
 /** The body of a registration. */
@@ -44,7 +44,6 @@ interface Write {
 /** Sends the body of a registration or an update once. */
 export type Send = (body: Pick<Spec, 'address' | 'port'> & Record<string, unknown>) => Promise<Grant>;
 
-const maxValue = 512; // bytes of a value in a meta
 const maxWrites = 10_000; // beyond them, a write replaces the oldest one of the same shape
 
 /** What the application wants a lease to be: what the cluster has accepted, and the writes that wait. */
@@ -135,13 +134,9 @@ export class Desired {
   }
 }
 
-function isRecord(value: unknown): value is object {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
-}
-
 /** Watchers must see each state of a service, and a later value must not hide the refusal of an invalid one. */
 function shapeOf({ meta = {}, idle, choice, ...others }: Changes): string | undefined {
-  const valid = isRecord(meta) && Object.values(meta).every((value) => value === null || fits(value, maxValue));
+  const valid = isRecord(meta) && Object.values(meta).every((value) => value === null || fits(value, maxMetaValue));
   return valid && Object.keys(others).length === 0 ? JSON.stringify([Object.keys(meta), typeof idle, typeof choice]) : undefined;
 }
 

@@ -2,6 +2,9 @@
 
 export type Meta = Record<string, string>;
 
+export const maxMetaPairs = 32;
+export const maxMetaValue = 512; // bytes
+
 /** Changes to a meta: `null` removes a key, and keys that are not named stay. */
 export type MetaPatch = Record<string, string | null>;
 

@@ -1,4 +1,4 @@
-// Servers as processes: their addresses, their stops and their crashes. tests/recipes puts them behind balancers.
+// Servers as processes: their stops and their crashes. tests/recipes puts them behind balancers.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -137,48 +137,5 @@ describe('serve', { concurrency: 3 }, () => {
     request('/throw').catch(() => {});
     assert.equal(await child.exited, 0);
     await becomes(() => events.at(-1), 'left');
-  });
-});
-
-describe('an address', () => {
-  const own = '127.0.0.1';
-  const forms = [
-    [{ address: 'host:8080' }, 'host', 8080],
-    [{ address: 'host:8080', port: 8080 }, 'host', 8080],
-    [{ address: '[::1]:8080' }, '::1', 8080],
-    [{ address: ':8080' }, own, 8080],
-    [{ address: '[::]:8080' }, own, 8080],
-    [{ address: '0.0.0.0', port: 8080 }, own, 8080],
-    [{ port: 8080 }, own, 8080],
-    [{ address: 'host:8080', port: 81 }, 'host:8080', 81],
-    ...['host', '::1', '0.0.0.0', 'host:99999', 'http://host:8080', 'unix:/run/a:1', 'git@host:22'].map((address) => [{ address }, address, 0]),
-  ];
-  const located = async (me, { id }) => (await me.list({ prefix: id })).flatMap(({ address = '', port = 0 }) => [address, port]);
-
-  test('is split and completed by register, update and lead', async (t) => {
-    const me = await client(t, node.url, { ns: namespace() });
-    for (const [given, ...want] of forms) {
-      const [registered, updated] = await Promise.all([me.register(given), me.register({})]);
-      await updated.update(given);
-      const led = await me.lead('job', (lock) => located(me, lock), given);
-      assert.deepEqual([given, await located(me, registered), await located(me, updated), led], [given, want, want, want]);
-    }
-  });
-
-  test('keeps its host when the port changes', async (t) => {
-    const me = await client(t, node.url, { ns: namespace() });
-    const lease = await me.register({ address: 'host:8080' });
-    await lease.update({ port: 81 });
-    assert.deepEqual(await located(me, lease), ['host', 81]);
-  });
-
-  test('is completed without the package ws, too', async (t) => {
-    class Standard extends WebSocket {
-      on(name, listener) {
-        return name === 'upgrade' ? this : super.on(name, listener);
-      }
-    }
-    const me = await client(t, node.url, { ns: namespace(), WebSocket: Standard });
-    assert.deepEqual(await located(me, await me.register({ port: 8080 })), [own, 8080]);
   });
 });

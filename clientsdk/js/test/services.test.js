@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { hostname } from 'node:os';
 import { after, describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { connect } from '@rollcall/client';
@@ -21,7 +22,7 @@ describe('services', { concurrency: true }, () => {
     const lease = await me.register({ id: 'web-1', service: 'web', port: 80, meta: { a: '1' }, ttl: 600_000 });
     await lease.update({ state: 'draining', meta: { b: '2' } });
     const [{ epoch, port, state, meta }] = await other.list({ service: 'web' });
-    assert.deepEqual([epoch, port, state, meta], [lease.epoch, 80, 'draining', { a: '1', b: '2' }]);
+    assert.deepEqual([epoch, port, state, meta], [lease.epoch, 80, 'draining', { a: '1', b: '2', rollcall_host: hostname() }]);
 
     const bodies = record(lease, 'message', (message) => message.body);
     await node.request('POST', `/v1/mailboxes/web-1/messages?ns=${ns}`, { body_b64: 'AP8=' });
