@@ -3,6 +3,11 @@
 // src/node/index.ts
 import { connect, RollcallError as RollcallError3 } from "@rollcall/client";
 
+// src/fields.ts
+function hide(object, ...names) {
+  for (const name of names) Object.defineProperty(object, name, { enumerable: false });
+}
+
 // src/time.ts
 var defaultTimeout = 3e4;
 var lateBy = 20;
@@ -826,7 +831,9 @@ async function connectFromEnv(options = {}) {
   const requests = new Requests(endpoints, credentials, ns, timeout);
   client.on("state", () => client.closed && requests.close(client.closed));
   reportCrashes(client, { ns, targets: () => targetsOf(endpoints, credentials.current(), client.socket?.url) });
-  return Object.assign(client, { request: requests.send.bind(requests), serve: serve.bind(void 0, client) });
+  const extended = Object.assign(client, { request: requests.send.bind(requests), serve: serve.bind(void 0, client) });
+  hide(extended, "request", "serve");
+  return extended;
 }
 async function importWS() {
   try {

@@ -3,6 +3,7 @@ import { splitAddress } from './address.js';
 import { Desired, type Spec } from './desired.js';
 import { call, Emitter, type Listener } from './emitter.js';
 import { hasCode, isKick, RollcallError, toError } from './errors.js';
+import { fields, hide } from './fields.js';
 import { type FollowOptions, Follows, type Presence } from './follow.js';
 import type { LeadOptions, Lock, NamedLock } from './holder.js';
 import { withHostName } from './host.js';
@@ -94,6 +95,19 @@ function needsOwner(method: string): TypeError {
 
 /** A connection to a cluster. `connect` returns one. */
 export class Client extends Emitter<ClientEvents> {
+  /** The person for whom the client acts, or undefined if it has neither a ticket nor the option `owner`. */
+  declare readonly owner: string | undefined;
+  /** The id of the device, if there is an owner. */
+  declare readonly id: string | undefined;
+  declare readonly state: State;
+
+  /** @internal */
+  static fields = fields<Client>({
+    owner() { return this.#session.admission?.owner ?? this.#settings.owner; },
+    id() { return this.#device?.id; },
+    state() { return this.#state; },
+  });
+
   /** @internal The registered services, until they are released. */
   readonly leases = new Set<Lease>();
 
@@ -118,6 +132,8 @@ export class Client extends Emitter<ClientEvents> {
   /** @internal */
   constructor(settings: Settings) {
     super(['state', 'message', 'error'], (error) => this.#report(error));
+    Object.defineProperties(this, new.target.fields);
+    hide<Client>(this, 'leases');
     this.#settings = settings;
     const isServer = settings.background ?? (isNode() && !settings.getTicket && !settings.owner);
     const watchdog = isServer ? new Watchdog(() => this.#watches.count > 0) : undefined;
@@ -128,20 +144,6 @@ export class Client extends Emitter<ClientEvents> {
     this.#session.on('retry', () => this.#outbox.changed.notify());
     this.#session.on('change', () => (this.closed ? this.#end(this.closed) : this.#updateState()));
     this.#session.on('push', (push) => push.op === 'missed' && push.to === this.id && this.#noteLoss(push.service, push.revision));
-  }
-
-  /** The person for whom the client acts, or undefined if it has neither a ticket nor the option `owner`. */
-  get owner(): string | undefined {
-    return this.#session.admission?.owner ?? this.#settings.owner;
-  }
-
-  /** The id of the device, if there is an owner. */
-  get id(): string | undefined {
-    return this.#device?.id;
-  }
-
-  get state(): State {
-    return this.#state;
   }
 
   /** @internal Why the client has ended for good. */

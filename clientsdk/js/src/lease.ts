@@ -1,5 +1,6 @@
 import { Desired, type Spec } from './desired.js';
 import type { Listener } from './emitter.js';
+import { hide } from './fields.js';
 import { Inbox, type Router } from './inbox.js';
 import { type LeaseEvents, LeaseRecord } from './record.js';
 import { defaultTTL } from './releases.js';
@@ -14,6 +15,7 @@ export class Lease extends LeaseRecord {
   constructor(session: Session, spec: Spec, { route, waitsForQuota }: { route?: Router; waitsForQuota?: boolean } = {}) {
     super(session, new Desired(spec), { waitsForQuota });
     this.inbox = new Inbox(session, route ?? (() => (this.hasListeners('message') ? this.listeners('message') : undefined)));
+    hide<Lease>(this, 'inbox', 'registered', 'refusal', 'failure');
 
     const subscriptions = [
       session.on('change', () => this.sessionChanged()),

@@ -5,6 +5,7 @@ import { coarseParts, Countdown } from './countdown.js';
 import type { Changes, Desired, LeaseUpdate } from './desired.js';
 import { Emitter } from './emitter.js';
 import { hasCode, isGone, isOwnerFull, RollcallError, toError } from './errors.js';
+import { fields } from './fields.js';
 import type { Message } from './inbox.js';
 import { Join } from './join.js';
 import { fitReason } from './reason.js';
@@ -52,6 +53,18 @@ export interface LeaseEvents {
  * A membership or a flag is just such a record in its device, which passes on the news of the session.
  */
 export class LeaseRecord extends Emitter<LeaseEvents> {
+  declare readonly id: string;
+  /** The epoch of the latest grant, which can serve as a fencing token. */
+  declare readonly epoch: number;
+  declare readonly state: State;
+
+  /** @internal */
+  static fields = fields<LeaseRecord>({
+    id() { return this.#id; },
+    epoch() { return this.#epoch; },
+    state() { return this.#state; },
+  });
+
   /** @internal Settles with the outcome of the first registration. */
   readonly registered: Promise<void>;
   /** @internal Why the registration is still being tried. */
@@ -87,6 +100,7 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
   /** @internal */
   constructor(session: Session, desired: Desired, { parent, waitsForQuota = false }: { parent?: LeaseRecord; waitsForQuota?: boolean }) {
     super(['state', 'message', 'lost', 'closed'], session.report);
+    Object.defineProperties(this, new.target.fields);
     this.#session = session;
     this.#desired = desired;
     this.#parent = parent;
@@ -97,19 +111,6 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
     if (!parent) return;
     (parent.#children ??= new Set()).add(this);
     this.sessionChanged();
-  }
-
-  get id(): string {
-    return this.#id;
-  }
-
-  /** The epoch of the latest grant, which can serve as a fencing token. */
-  get epoch(): number {
-    return this.#epoch;
-  }
-
-  get state(): State {
-    return this.#state;
   }
 
   /** @internal The lease is believed to be alive. */

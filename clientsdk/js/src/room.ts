@@ -1,6 +1,7 @@
 import { Desired } from './desired.js';
 import { call, Emitter, type Listener } from './emitter.js';
 import { hasCode, RollcallError, toError } from './errors.js';
+import { fields, hide } from './fields.js';
 import type { Message } from './inbox.js';
 import type { Lease } from './lease.js';
 import { LeaseRecord } from './record.js';
@@ -72,6 +73,17 @@ const nobody: readonly Person[] = Object.freeze([]);
 /** One join of a room, with its own listeners and flags. The client is a member until its last join ends. */
 export class Room extends Emitter<RoomEvents> {
   readonly name: string;
+  /** One entry for each owner, sorted by owner. It is empty once the room is closed. */
+  declare readonly people: readonly Person[];
+  /** The number of people, or 0 once the room is closed. */
+  declare readonly count: number;
+
+  /** @internal */
+  static fields = fields<Room>({
+    people() { return this.#closed ? nobody : this.#watch.roster.people; },
+    count() { return this.#closed ? 0 : (this.#watch.count?.owners ?? this.people.length); },
+  });
+
   /** @internal Resolves when the client is a member, and sees itself in the room. */
   readonly joined: Promise<void>;
   /** @internal Its messages wait, because the application has not had the chance to add listeners yet. */
@@ -91,6 +103,8 @@ export class Room extends Emitter<RoomEvents> {
   /** @internal */
   constructor(host: Host, name: string, { people = true }: JoinOptions, membership?: Membership) {
     super(['change', 'join', 'leave', 'message', 'missed', 'closed'], host.session.report);
+    Object.defineProperties(this, new.target.fields);
+    hide<Room>(this, 'joined', 'pending');
     this.name = name;
     this.#host = host;
     this.#membership = membership;
@@ -105,16 +119,6 @@ export class Room extends Emitter<RoomEvents> {
 
     // A list shows when it includes this client, so its watch need not wait for the registration. A count has to begin after it.
     (people ? Promise.resolve() : this.#registered()).then(() => this.#open()).catch((error: unknown) => this.onFailure(toError(error)));
-  }
-
-  /** One entry for each owner, sorted by owner. It is empty once the room is closed. */
-  get people(): readonly Person[] {
-    return this.#closed ? nobody : this.#watch.roster.people;
-  }
-
-  /** The number of people, or 0 once the room is closed. */
-  get count(): number {
-    return this.#closed ? 0 : (this.#watch.count?.owners ?? this.people.length);
   }
 
   /** @internal The client was in the room, and is not back yet. */

@@ -1,4 +1,3 @@
-import { extend } from './copy.js';
 import { type Meta, patchMeta, type PeopleEvent, type PersonChange, type Profile } from './wire.js';
 
 /** Somebody in a room, however many devices they use. */
@@ -8,7 +7,7 @@ export interface Person {
   readonly meta: Readonly<Meta>;
   /** The flags of all devices, sorted. */
   readonly flags: readonly string[];
-  /** An invisible person is `online` in a room. This property is enumerable only if it has another value. */
+  /** An invisible person is `online` in a room. */
   readonly status: 'online' | 'away' | 'busy';
   /** The claim `public_profile` of the person's ticket, which clients cannot forge. */
   readonly profile?: Profile;
@@ -79,6 +78,5 @@ function sortKeys(meta: Meta): Meta {
 function changed(old: Person | undefined, change: PersonChange): Person {
   const { owner, flags = old?.flags ?? [], status = old?.status ?? 'online', profile = old?.profile } = change;
   const meta = change.meta ? sortKeys(patchMeta(old?.meta, change.meta)) : { ...old?.meta };
-  const person = extend({ owner, meta, flags }, profile ? { profile } : {}); // unlike a literal, it has a free slot for the status
-  return Object.defineProperty(person, 'status', { value: status, enumerable: status !== 'online' }) as typeof person & Person;
+  return profile ? { owner, meta, flags, status, profile } : { owner, meta, flags, status };
 }

@@ -1,6 +1,7 @@
 import type { Signal } from './abort.js';
 import { Emitter } from './emitter.js';
 import { hasCode, RollcallError, toError } from './errors.js';
+import { fields } from './fields.js';
 import type { Session } from './session.js';
 import type { Socket } from './socket.js';
 import { after, Notifier } from './time.js';
@@ -17,6 +18,31 @@ const ticketID = /^[a-z2-7]{24}\./;
 
 /** The instances of a service. A watch keeps the list current, and the last list outlasts an outage. */
 export class View extends Emitter<ViewEvents> {
+  /** The live leases, sorted by id. Draining ones are included. */
+  declare readonly leases: readonly LeaseInfo[];
+  /** The HOST:PORT of each instance that takes requests. */
+  declare readonly addresses: readonly string[];
+  /** The first list has arrived. Until then the lists are empty. */
+  declare readonly loaded: boolean;
+  /** The view is not being updated at present. */
+  declare readonly stale: boolean;
+
+  /** @internal */
+  static fields = fields<View>({
+    leases() {
+      return (this.#lists.leases ??= Object.freeze([...(this.#shown?.values() ?? [])].sort((a, b) => (a.id < b.id ? -1 : 1))));
+    },
+    addresses() {
+      return (this.#lists.addresses ??= Object.freeze(this.leases.flatMap((lease) => readyAddress(lease) ?? [])));
+    },
+    loaded() {
+      return this.#shown !== undefined;
+    },
+    stale() {
+      return !this.#socket || this.#leaderless || this.#shown !== this.#latest || this.#closed !== undefined;
+    },
+  });
+
   #session: Session;
   #latest = new Map<string, LeaseInfo>(); // as the watch has it
   #shown: Map<string, LeaseInfo> | undefined; // the previous list, for up to emptyGrace after an empty snapshot
@@ -32,6 +58,7 @@ export class View extends Emitter<ViewEvents> {
   /** @internal */
   constructor(session: Session, watches: Watches, filter: object) {
     super(['change'], session.report);
+    Object.defineProperties(this, new.target.fields);
     this.#session = session;
     const onCurrent = (socket: Socket, event?: WatchEvent) => {
       this.#socket = socket;
@@ -51,26 +78,6 @@ export class View extends Emitter<ViewEvents> {
       watches.start('leases', filter, () => undefined, { onCurrent, onBreak, fail, waitsForQuota: true }),
       session.on('change', () => session.closed && this.#close(session.closed)),
     ];
-  }
-
-  /** The live leases, sorted by id. Draining ones are included. */
-  get leases(): readonly LeaseInfo[] {
-    return (this.#lists.leases ??= Object.freeze([...(this.#shown?.values() ?? [])].sort((a, b) => (a.id < b.id ? -1 : 1))));
-  }
-
-  /** The HOST:PORT of each instance that takes requests. */
-  get addresses(): readonly string[] {
-    return (this.#lists.addresses ??= Object.freeze(this.leases.flatMap((lease) => readyAddress(lease) ?? [])));
-  }
-
-  /** The first list has arrived. Until then the lists are empty. */
-  get loaded(): boolean {
-    return this.#shown !== undefined;
-  }
-
-  /** The view is not being updated at present. */
-  get stale(): boolean {
-    return !this.#socket || this.#leaderless || this.#shown !== this.#latest || this.#closed !== undefined;
   }
 
   /** Waits for the first list, at most for the client's timeout. */

@@ -118,7 +118,7 @@ export interface PersonChange {
   left?: boolean;
   meta?: MetaPatch;
   flags?: string[];
-  status?: Status;
+  status?: Exclude<Status, 'invisible'>;
   profile?: Profile | null;
 }
 

@@ -42,7 +42,7 @@ describe('connect with rooms', { concurrency: true }, () => {
     network.socket.resume();
     const ann = await arriving;
     const [a, b] = await Promise.all([ann.join('a', { name: 'Ann' }), ann.join('b', {}, { people: false })]);
-    assert.deepEqual([a.people, b.count, ops(network)], [[{ owner: 'ann', meta: { name: 'Ann' }, flags: [] }], 1, 'auth join watch missed watch']);
+    assert.deepEqual([a.people, b.count, ops(network)], [[{ owner: 'ann', meta: { name: 'Ann' }, flags: [], status: 'online' }], 1, 'auth join watch missed watch']);
 
     network.sent = [];
     network.socket.pause();

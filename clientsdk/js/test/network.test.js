@@ -110,7 +110,7 @@ describe('a bad network', { concurrency: true }, () => {
     ann.network.down = false;
 
     await leaving;
-    const people = [{ owner: 'ann', meta: { name: 'Ann', mood: 'sleepy' }, flags: [] }, { owner: 'bob', meta: {}, flags: [] }];
+    const people = [{ owner: 'ann', meta: { name: 'Ann', mood: 'sleepy' }, flags: [], status: 'online' }, { owner: 'bob', meta: {}, flags: [], status: 'online' }];
     await becomes(() => [his.people, hers.people, bodies, ann.state, lost[0]], [people, people, ['wake up'], 'connected', 'expired']);
     await becomes(async () => (await bob.list({ service: 'web' })).map(({ id, state, port }) => [id, state, port]), [[service.id, 'draining', 81]]);
     await becomes(async () => [await bob.list({ service: 'other' }), ann.errors], [[], []]);

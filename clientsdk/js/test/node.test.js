@@ -233,6 +233,21 @@ describe('a backend', { concurrency: 4 }, () => {
     }
   });
 
+  test('takes ROLLCALL_NS for leases, requests and tickets, unless an option names another', async (t) => {
+    const [ns, other] = [namespace(), namespace()];
+    for (const [options, want] of [[{}, ns], [{ ns: other }, other]]) {
+      const me = await fromEnv(t, { ADDR: dev.url, NS: ns }, options);
+      await me.register(web);
+      assert.equal((await dev.request('GET', `/v1/alive?ns=${want}`)).count, 1);
+      assert.equal((await me.request('GET', '/v1/alive')).body.count, 1);
+
+      process.env.ROLLCALL_NS = ns;
+      const ticket = signTicket(generateKeyPairSync('ed25519').privateKey, { owner: 'ann', ...options });
+      delete process.env.ROLLCALL_NS;
+      assert.equal(JSON.parse(Buffer.from(ticket.split('.')[1], 'base64url')).aud, `rollcall:${want}`);
+    }
+  });
+
   test('adds its namespace to the requests that have one', async (t) => {
     const { me, seen } = await scripted(t, (response) => response.end());
     for (const path of ['/v1/alive?ns=a', '/v1/cluster', '/v1/cluster/release']) await me.request('GET', path);

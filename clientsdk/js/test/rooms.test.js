@@ -17,7 +17,7 @@ describe('rooms', { concurrency: true }, () => {
   test('people join, change their meta and leave', async (t) => {
     const arrive = world(t);
     const room = await (await arrive('bob')).join('lobby', { name: 'Bob' });
-    assert.deepEqual(room.people, [{ owner: 'bob', meta: { name: 'Bob' }, flags: [] }]);
+    assert.deepEqual(room.people, [{ owner: 'bob', meta: { name: 'Bob' }, flags: [], status: 'online' }]);
     const [seen, joined, left] = [views(room), record(room, 'join', (p) => p.owner), record(room, 'leave', (p) => p.owner)];
 
     const ann = await arrive('ann+chat@example.org');

@@ -31,6 +31,11 @@ await me.lead('scheduler', (lock) => (lock.held = fenced > 0));
 const fake: Lock = { id: 'a', epoch: 1, signal: AbortSignal.abort(), held: false };
 await me.lead(fake.id, ({ name }) => name.trim());
 
+const copies = { ...room, ...(await me.register({})), ...me.view('web'), person: { ...room.people[0] } };
+dot(copies.id + copies.person.status, copies.stale, new Date(copies.epoch + copies.count));
+// @ts-expect-error: read-only
+room.count = 0;
+
 const backend = await connectFromEnv({ ns: 'chat' });
 backend.start({ service: 'web', address: (await backend.view('api').ready()).addresses[0] });
 (await backend.request<{ count: number }>('GET', '/v1/alive', { query: { tag: ['a', 'b'] } })).body.count.toFixed();

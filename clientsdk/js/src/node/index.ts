@@ -1,4 +1,5 @@
 import { type Client, connect, type ConnectOptions, type Registration, RollcallError } from '@rollcall/client';
+import { hide } from '../fields.js';
 import { defaultTimeout } from '../time.js';
 import { reportCrashes } from './crash.js';
 import { Credentials } from './credentials.js';
@@ -50,7 +51,10 @@ export async function connectFromEnv(options: NodeOptions = {}): Promise<NodeCli
   const requests = new Requests(endpoints, credentials, ns, timeout);
   client.on('state', () => client.closed && requests.close(client.closed));
   reportCrashes(client, { ns, targets: () => targetsOf(endpoints, credentials.current(), client.socket?.url) });
-  return Object.assign(client, { request: requests.send.bind(requests), serve: serve.bind(undefined, client) });
+
+  const extended = Object.assign(client, { request: requests.send.bind(requests), serve: serve.bind(undefined, client) });
+  hide(extended, 'request', 'serve');
+  return extended;
 }
 
 /** The WebSocket of Node.js 22 is no substitute, because it cannot verify a pin. */
