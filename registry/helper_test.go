@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/rollcall/rollcall/internal/lib/hostname"
 	"github.com/rollcall/rollcall/registry/internal/hold"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/locks"
@@ -217,7 +218,7 @@ func drawSpec(t *rapid.T) Spec {
 
 func drawMeta(t *rapid.T) []Pair {
 	var meta []Pair
-	for _, k := range []string{"rack", "zone"} {
+	for _, k := range []string{"rack", hostname.MetaKey, "zone"} {
 		if v := rapid.SampledFrom([]string{"", "1", "2"}).Draw(t, k); v != "" {
 			meta = append(meta, Pair{k, v})
 		}

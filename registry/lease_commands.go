@@ -229,7 +229,7 @@ type Patch struct {
 	Address *string
 	Port    *uint16
 	Tags    *[]string
-	Meta    *[]Pair
+	Meta    *[]Pair    // see keepHost
 	Merge   *MetaMerge // applied after Meta; it needs PresenceRules
 	// Check sets Spec.Check, or clears it if it is not critical. It needs PresenceRules. A lease
 	// that stops draining loses its check in any case. See resolveDrain for how it acts with State.
@@ -379,6 +379,9 @@ func (c *Patch) applyToLease(s *State) Result {
 	resolved := *c
 	resolved.State, resolved.Check = s.resolveDrain(c, &before)
 	after := resolved.patched(before)
+	if c.Meta != nil && s.core.Rules >= keptHostRules {
+		after.Spec.Meta = c.keepHost(before.Spec.Meta, after.Spec.Meta)
+	}
 	s.applyKeptDrain(&after)
 	if c.Merge != nil && len(after.Spec.Meta) > MaxMetaPairs {
 		return s.unchangedResult(TooMuchMeta)

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/internal/lib/hostname"
 )
 
 // model is a simple registry without regard for memory and speed. It has a map of leases
@@ -268,6 +270,10 @@ func (m *model) patch(c *Patch) answer {
 	}
 	if c.Meta != nil {
 		to.Spec.Meta = *c.Meta
+		if host := l.Spec.MetaValue(hostname.MetaKey); m.rules >= keptHostRules && host != "" && to.Spec.MetaValue(hostname.MetaKey) == "" {
+			to.Spec.Meta = append(slices.Clone(*c.Meta), Pair{hostname.MetaKey, host})
+			slices.SortFunc(to.Spec.Meta, func(a, b Pair) int { return strings.Compare(a.Key, b.Key) })
+		}
 	}
 	if reflect.DeepEqual(to, l.Lease) {
 		a := m.say(OK)

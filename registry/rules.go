@@ -76,6 +76,8 @@ const (
 	RoomRules        = 7 // a room and a service of the same name share neither messages nor meta; see rooms.go
 
 	ReliableMailRules = 7 // the mail of programs and devices is retried, ordered and kept; Discard, Nack.GiveUp and Nack.Unordered
+
+	keptHostRules = 7 // a Patch that replaces the meta keeps the host, see keepHost
 )
 
 // topicLevels passes the table to the packages under internal, which cannot import this package.

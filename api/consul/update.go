@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/hostname"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -295,10 +296,17 @@ func (u *update) ensureLease(g *registry.Grant, renew bool) {
 	patch := &registry.Patch{
 		NS: l.NS, ID: l.ID, Epoch: l.Epoch, State: &state, Address: &to.Address, Port: &to.Port, Tags: &to.Tags, Meta: &to.Meta,
 	}
+	if hasHost(&l.Spec) && !hasHost(to) { // the lease mirrors the service, but a patch would keep the host
+		patch.Merge = &registry.MetaMerge{Remove: []string{hostname.MetaKey}}
+	}
 	if l.Spec.Check != to.Check {
 		patch.Check = &to.Check
 	}
 	u.txn.Then = append(u.txn.Then, patch)
+}
+
+func hasHost(spec *registry.Spec) bool {
+	return slices.ContainsFunc(spec.Meta, func(p registry.Pair) bool { return p.Key == hostname.MetaKey })
 }
 
 func (u *update) endLease(id registry.Identity) {

@@ -1,0 +1,24 @@
+package registry
+
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/internal/lib/hostname"
+)
+
+// keepHost returns the meta after a patch, with the host from the meta before it. Libraries add that
+// key by themselves, so a program that replaces its meta does not mean to remove it. The host is not
+// kept if the patch names its key, or if the new meta is full.
+func (c *Patch) keepHost(before, after []Pair) []Pair {
+	isHost := func(p Pair) bool { return p.Key == hostname.MetaKey }
+
+	host := slices.IndexFunc(before, isHost)
+	if host < 0 || slices.ContainsFunc(after, isHost) || len(after) >= MaxMetaPairs {
+		return after
+	}
+	if c.Merge != nil && c.Merge.names(hostname.MetaKey) {
+		return after
+	}
+
+	return (&MetaMerge{Set: []Pair{before[host]}}).applyTo(after)
+}
