@@ -137,6 +137,41 @@ func TestHostsLeaveTheMachinesOfAnIncidentAlone(t *testing.T) {
 	}
 }
 
+func TestFailureSaysWhereItRan(t *testing.T) {
+	meta := []registry.Pair{{Key: hostname.MetaKey, Value: "db1"}}
+
+	for _, tc := range []struct {
+		name, id     string
+		spec         registry.Spec
+		text, reason string // how each begins
+	}{
+		{"worker", "w", registry.Spec{Service: "web"}, "w (web, on db1) expired", "0 of 1 instance healthy; w on db1 expired"},
+		{"only a port", "w", registry.Spec{Service: "web", Port: 80}, "w (web, :80 on db1) expired", "0 of 1 instance healthy; w on db1 expired"},
+		{"address", "w", registry.Spec{Service: "web", Address: "10.0.0.1"}, "w (web, 10.0.0.1) expired", "0 of 1 instance healthy; w expired"},
+		{"named after its host", "db1", registry.Spec{Service: "web"}, "db1 (web) expired", "0 of 1 instance healthy; db1 expired"},
+		{"no service", "w", registry.Spec{}, "w (on db1) expired", "it ran on db1, and expired"},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			p := &player{World: incidenttest.NewWorld(t, registry.Retention{})}
+			p.Snapshot()
+
+			tc.spec.Meta = meta
+			p.Register(tc.id, tc.spec)
+			for _, step := range []string{"1m", "kill " + tc.id, "5m"} {
+				p.play(step)
+			}
+
+			in := p.Snapshot().Open[0]
+			if got := in.Failures[0].Text; !strings.HasPrefix(got, tc.text) {
+				t.Errorf("text: got %q, want %q…", got, tc.text)
+			}
+			if got := in.Reason(); !strings.HasPrefix(got, tc.reason) {
+				t.Errorf("reason: got %q, want %q…", got, tc.reason)
+			}
+		})
+	}
+}
+
 func TestReleaseThatNeverPassesItsCheck(t *testing.T) {
 	const (
 		warned = "stuck web-2 db1; open: release web-2 critical 0/1; news: release web-2 critical; "

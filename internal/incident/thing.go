@@ -153,6 +153,7 @@ func (in *Incident) Reason() string {
 	latest := latestFailure(in.Failures, in.Cause)
 	onlyStart := in.CannotStart() && in.Healthy >= in.Wanted // a table has no room for both the count and the cause
 	isUnexplained := latest.Text == "" && detail == "" && state != thing.Unreachable
+	who := latest.Who() + latest.where()
 
 	switch {
 	case state == thing.Recovering || state == thing.Flapping:
@@ -161,14 +162,16 @@ func (in *Incident) Reason() string {
 		return "it is expected, and has no lease"
 	case latest.Text == "":
 		return detail
+	case !in.HasMembers() && latest.where() != "":
+		return "it ran" + latest.where() + ", and " + latest.Undated()
 	case !in.HasMembers():
 		return latest.Undated()
 	case onlyStart && latest.Cause == wire.IncidentCritical:
-		return latest.Who() + " could not start: it " + latest.Undated()
+		return who + " could not start: it " + latest.Undated()
 	case onlyStart || detail == "" || strings.HasPrefix(detail, latest.ID+" "):
-		return latest.Who() + " " + latest.Undated()
+		return who + " " + latest.Undated()
 	}
-	return detail + "; " + latest.Who() + " " + latest.Undated()
+	return detail + "; " + who + " " + latest.Undated()
 }
 
 // DiedWith returns the machine whose death explains all that the subject lacks, or "".

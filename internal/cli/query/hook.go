@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/hostname"
 	"github.com/rollcall/rollcall/internal/webhook"
 )
 
@@ -137,6 +138,9 @@ func newHookEvent(e *wire.Event) *hookEvent {
 	text := fmt.Sprintf("%s %s: %s.", e.ID, e.Type, describeEvent(e, false))
 	if e.Certificate != nil && e.Lease == nil {
 		text = strings.Join(explainEnd(e.Certificate, false), " ")
+		if meta := e.Certificate.Meta; meta != nil && (*meta)[hostname.MetaKey] != "" {
+			text += " It ran on " + (*meta)[hostname.MetaKey] + "."
+		}
 	}
 	return &hookEvent{Event: *e, Text: render.Printable(text)}
 }
