@@ -154,7 +154,7 @@ func (s ownSource) render(r *request, q query, _ *answer) (*answer, error) {
 	v.own = ownNode{shown: &self.shown, checks: self.checks, maintenanceStatus: "maintenance"}
 	for _, record := range snapshot.Records {
 		if record.Service != nil && (!q.byID || record.Service.ID == r.name) {
-			v.instances = append(v.instances, &instance{service: *record.Service, checks: record.Checks, node: self})
+			v.instances = append(v.instances, &instance{service: record.Service.WithDefaultPort(), checks: record.Checks, node: self})
 		}
 	}
 	v.sort()

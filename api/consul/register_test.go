@@ -111,6 +111,56 @@ func TestServiceKeepsWhatConsulKeeps(t *testing.T) {
 	})
 }
 
+func TestServiceWithNamedPortsShowsItsDefaultPort(t *testing.T) {
+	runNode(t, func(n *testNode) {
+		const ports = `"Ports":[{"Name":"admin","Port":81,"Default":false},{"Name":"http","Port":80,"Default":true}]`
+		n.want(register+`{"Name":"web",`+ports+`}`, 200)
+		n.want(`PUT catalog/register {"Node":"db1","Address":"10.0.0.1","Service":{"Service":"db",`+ports+`}}`, 200)
+
+		for _, path := range []string{
+			"agent/services", "agent/service/web", "agent/health/service/name/web", "health/service/web",
+			"health/service/web?filter=Service.Port==80", "health/service/db", "catalog/node/db1", "catalog/node-services/db1",
+		} {
+			n.want("GET "+path, 200, `"Port":80,`+ports)
+		}
+		n.want("GET catalog/service/web", 200, `"ServicePort":80,"ServicePorts":[`)
+
+		n.want(register+`{"Name":"web","Port":80,`+ports+`}`, 200) // as it was read
+	})
+}
+
+func TestNamedPortsFollowConsulsRules(t *testing.T) {
+	runNode(t, func(n *testNode) {
+		for fields, complaint := range map[string]string{
+			`"Ports":[{"Name":"a","Port":1}]`: "exactly one",
+			`"Ports":[{"Name":"a","Port":1,"Default":true},{"Name":"b","Port":2,"Default":true}]`: "exactly one",
+			`"Ports":[{"Name":"a","Port":1,"Default":true},{"Name":"a","Port":2}]`:                "repeated",
+			`"Ports":[{"Name":" ","Port":1,"Default":true}]`:                                      "want a Name",
+			`"Ports":[{"Name":"a","Default":true}]`:                                               "above 0",
+			`"Port":2,"Ports":[{"Name":"a","Port":1,"Default":true}]`:                             "Port is also given",
+		} {
+			n.want(register+`{"Name":"web",`+fields+`}`, 400, complaint)
+			n.want(`PUT catalog/register {"Node":"db1","Address":"10.0.0.1","Service":{"Service":"db",`+fields+`}}`, 400, complaint)
+
+			if _, err := ParseFileService([]byte(`{"Name":"web",` + fields + `}`)); err == nil {
+				t.Errorf("a file with %s: got no error, want one", fields)
+			}
+		}
+	})
+}
+
+func TestLeaseLosesTheHostWithItsService(t *testing.T) {
+	runNode(t, func(n *testNode) {
+		n.want(register+`{"Name":"web","Meta":{"rollcall_host":"db1"}}`, 200)
+		n.want(register+`{"Name":"web"}`, 200)
+
+		l := n.wantLease("web", registry.Alive)
+		if got := l.Spec.MetaValue("rollcall_host"); got != "" {
+			t.Errorf("host: got %q, want none", got)
+		}
+	})
+}
+
 func TestServiceMayHaveANameThatNoLeaseHas(t *testing.T) {
 	runNode(t, func(n *testNode) {
 		for _, name := range []string{"providers:org.example.Orders:1.0", strings.Repeat("x", 65), "é"} {

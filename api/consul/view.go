@@ -122,7 +122,7 @@ func (m *mirror) describeInstance(id string, l *registry.Lease) *instance {
 		}
 		return in
 	}
-	in := &instance{service: *r.Service, checks: shownChecks(r.Checks), host: r.Host, Indexes: r.Indexes}
+	in := &instance{service: r.Service.WithDefaultPort(), checks: shownChecks(r.Checks), host: r.Host, Indexes: r.Indexes}
 	if r.OnNode != "" {
 		host := m.hosts[catalog.NodeKey(r.OnNode)]
 		if host == nil {

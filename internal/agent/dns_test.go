@@ -319,3 +319,29 @@ func TestTheConsulPortAcceptsItsOwnNamesInDNS(t *testing.T) {
 		}
 	}
 }
+
+func TestServiceWithNamedPortsIsFoundAtItsDefaultPort(t *testing.T) {
+	p := startDNSPair(t)
+	agent := "http://" + p.Addr()
+
+	p.send(http.MethodPut, agent+"/v1/agent/service/register",
+		`{"Name":"web","Ports":[{"Name":"admin","Port":81},{"Name":"http","Port":8080,"Default":true}]}`, nil)
+	p.awaitBoth("web.service SRV", " 8080 ")
+
+	var own catalog.Service
+	p.send(http.MethodGet, agent+"/v1/agent/service/web", "", &own)
+	if own.Port != 8080 || len(own.Ports) != 2 {
+		t.Errorf("the agent's own service: got %+v, want port 8080 and 2 named ports", own)
+	}
+
+	for _, base := range []string{agent, p.consul} {
+		testenv.Retry(t, time.Minute, func() error {
+			var entries []struct{ Service catalog.Service }
+			p.send(http.MethodGet, base+"/v1/health/service/web", "", &entries)
+			if len(entries) != 1 || entries[0].Service.Port != 8080 {
+				return fmt.Errorf("%s: got %+v, want one instance with port 8080", base, entries)
+			}
+			return nil
+		})
+	}
+}

@@ -60,6 +60,13 @@ func (s *Service) DefaultPort() uint16 {
 	return s.Port
 }
 
+// WithDefaultPort returns the service as readers see it, whose Port is the DefaultPort.
+func (s *Service) WithDefaultPort() Service {
+	shown := *s
+	shown.Port = s.DefaultPort()
+	return shown
+}
+
 // Node is a node without its services and checks.
 type Node struct {
 	ID, Node, Address, Datacenter string

@@ -79,7 +79,7 @@ func (b *catalogRegistration) Validate() error {
 	if b.Service == nil {
 		return nil
 	}
-	return normalizeService(b.Service.Plain())
+	return cmp.Or(normalizeService(b.Service.Plain()), checkPorts(b.Service.Plain()))
 }
 
 // Check returns the check as a record stores it.

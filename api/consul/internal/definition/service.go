@@ -38,7 +38,7 @@ type Registration struct {
 // skips checks that would need probing, as Fabio registers both.
 func (rules Rules) ParseService(d *Service) (*Registration, error) {
 	d.Service.Service = d.Name
-	if err := cmp.Or(normalizeService(&d.Service), CheckTenancy(d.Namespace, d.Partition)); err != nil {
+	if err := cmp.Or(normalizeService(&d.Service), checkPorts(&d.Service), CheckTenancy(d.Namespace, d.Partition)); err != nil {
 		return nil, err
 	}
 	addTaggedAddresses(&d.Service)
