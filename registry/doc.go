@@ -41,6 +41,7 @@
 //
 //	lease.go                Lease, Spec and Certificate
 //	lease_commands.go       Grant and Patch
+//	host.go                 the host in the meta, which a Patch keeps
 //	lease_batch.go, txn.go  several changes in one command: GrantBatch and Txn
 //	lease_renew.go          heartbeats: Renew and RenewNamed
 //	lease_end.go            Leave, Evict and Expire
