@@ -136,7 +136,7 @@ internal/cli/lease: internal/incident internal/job internal/advertise internal/a
 internal/cli/query internal/cli/mail: internal/webhook internal/incident internal/incident/* internal/cli/* api/wire clientsdk internal/catalog internal/sdk/*
 internal/cli/incidents internal/cli/status: internal/cli/* clientsdk api/wire internal/catalog internal/incident internal/sdk/*
 internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node/recovery internal/secret internal/backup raftstore registry internal/sdk/*
-internal/cli/bench: internal/cli/* internal/tools/loadgen
+internal/cli/bench: internal/cli/* internal/tools/loadgen internal/sdk/credentials
 internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/catalog internal/membership internal/secret internal/backup internal/settings internal/sdk/*
 internal/cli/server: internal/cli/* api clientsdk internal/demo internal/node internal/node/config internal/settings internal/membership internal/secret internal/service internal/sdk/*
 internal/cli/agent: internal/cli/* api/consul api/wire internal/agent internal/agent/failover internal/agent/link internal/catalog internal/service internal/settings
