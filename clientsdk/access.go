@@ -12,13 +12,8 @@ import (
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
-// CreateToken creates a token. The answer is the only place that has its text. It needs the
-// role admin. A token that names no namespace is bound to the client's, unless it is for an
-// operator, an admin or backups.
-//
-// CreateToken tries again only if the previous try certainly had no effect, so one call
-// creates at most one token. If the answer is lost, the error says so, and [Client.Tokens]
-// may list a token whose text nobody has.
+// CreateToken needs the role admin. Only its response has the token's text; a lost one may leave a
+// token to revoke.
 func (c *Client) CreateToken(ctx context.Context, token wire.NewToken) (wire.CreatedToken, error) {
 	var created wire.CreatedToken
 	var unsure bool
@@ -34,11 +29,10 @@ func (c *Client) CreateToken(ctx context.Context, token wire.NewToken) (wire.Cre
 	return created, err
 }
 
-// AddTicketKey registers a public key that verifies the tickets of the client's namespace. Adding
-// the same key again is no error. It needs the role admin.
-//
-// A text that is not a public key, such as a private one, is refused without being sent.
+// AddTicketKey registers a public key that verifies the namespace's tickets. It is idempotent, and
+// needs the role admin.
 func (c *Client) AddTicketKey(ctx context.Context, key wire.NewTicketKey) (added wire.TicketKey, err error) {
+	// A private key must not leave this machine.
 	if _, _, err := wire.ParseTicketKey(key.PublicKey); err != nil {
 		return added, call.InvalidField("public_key", err.Error())
 	}
@@ -46,8 +40,7 @@ func (c *Client) AddTicketKey(ctx context.Context, key wire.NewTicketKey) (added
 	return added, err
 }
 
-// RevokeTicketKey revokes the key with this id for good, and so all tickets that it verifies. It
-// needs the role admin.
+// RevokeTicketKey revokes a key and its tickets for good. It needs the role admin.
 func (c *Client) RevokeTicketKey(ctx context.Context, id string) (revoked wire.TicketKey, err error) {
 	if !wire.IsTokenID(id) {
 		return revoked, call.InvalidField("id", "this is not the id of a ticket key: rollcall ticket-key list shows the ids")
@@ -56,23 +49,20 @@ func (c *Client) RevokeTicketKey(ctx context.Context, id string) (revoked wire.T
 	return revoked, err
 }
 
-// Ban ends the sessions and leases of an owner's tickets, or only the memberships in ban.Room. It
-// refuses the tickets that were issued so far, and all others until ban.Until; without Until it is a
-// kick, which lifts no ban. It returns the ban in force, and needs the role gateway, operator or admin.
+// Ban ends an owner's sessions and leases, or only those in ban.Room. It refuses the owner's earlier
+// tickets, and new ones until ban.Until. It needs the role gateway, operator or admin.
 func (c *Client) Ban(ctx context.Context, ban wire.Ban) (*wire.Ban, error) {
 	return callJSON[wire.Ban](ctx, c, transport.Call{Method: http.MethodPost, Path: wire.PathBans, Repeat: true, QuotaIsFinal: true}, ban)
 }
 
-// Unban lifts the ban of an owner from a room, or from the namespace if room is "". Tickets from
-// before the ban stay refused. Without such a ban the error has wire.CodeNotFound.
+// Unban lifts a ban from a room, or from the namespace if room is "". Earlier tickets stay refused.
 func (c *Client) Unban(ctx context.Context, owner, room string) (*wire.Ban, error) {
 	query := url.Values{"owner": {owner}}
 	setParam(query, "room", room)
 	return callJSON[wire.Ban](ctx, c, transport.Call{Method: http.MethodDelete, Path: wire.PathBans, Query: query, Repeat: true}, nil)
 }
 
-// Bans iterates over the bans and recent kicks of an owner, or of the namespace if owner is "",
-// sorted by owner and room. The iteration ends with the first error.
+// Bans iterates over the bans and recent kicks of an owner, or all if owner is "".
 func (c *Client) Bans(ctx context.Context, owner string, how ...ReadOption) iter.Seq2[wire.Ban, error] {
 	return readPages(ctx, c, wire.PathBans, Query{Owner: owner}, how, func(p *wire.Bans) ([]wire.Ban, string) {
 		return p.Bans, p.NextCursor

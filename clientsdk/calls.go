@@ -16,28 +16,25 @@ import (
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
-// ReadOption says how a read is answered.
+// ReadOption changes a read. By default any node responds from its own copy, which may be stale.
 type ReadOption func(*readOptions)
 
 type readOptions = call.Options
 
-// Linearizable asks for data that is current when the node receives the request: a quorum
-// confirms it.
+// Linearizable is a ReadOption for current data, confirmed by a quorum.
 func Linearizable(r *readOptions) { r.Query.Set(transport.ParamConsistency, "linearizable") }
 
-// AtLeast asks for data that includes this revision, for example that of an earlier write.
-// The node waits up to 5 s for the revision.
+// AtLeast waits up to 5 s for a revision, such as that of your own write.
 func AtLeast(revision uint64) ReadOption {
 	return func(r *readOptions) { r.Query.Set(transport.ParamMinRevision, strconv.FormatUint(revision, 10)) }
 }
 
-// NotOlder refuses data that is older than d. The read then fails with an error for which
-// IsTooStale is true.
+// NotOlder fails with wire.CodeTooStale if the data is older than d.
 func NotOlder(d time.Duration) ReadOption {
 	return func(r *readOptions) { r.Query.Set(transport.ParamMaxStale, strconv.FormatInt(d.Milliseconds(), 10)) }
 }
 
-// From stores in origin which node answered, and how old its data may be.
+// From stores in origin where the data came from.
 func From(origin *Origin) ReadOption {
 	return func(r *readOptions) {
 		if origin != nil {
@@ -46,12 +43,12 @@ func From(origin *Origin) ReadOption {
 	}
 }
 
-// Origin describes the node that gave an answer, and the data that it used.
+// Origin describes the responding node.
 type Origin struct {
 	Node        string
-	Leader      string // the leader that the node knows; "" if it knows none
+	Leader      string
 	Revision    uint64
-	Staleness   time.Duration // StalenessUnknown if the node cannot say
+	Staleness   time.Duration
 	Consistency string
 }
 
@@ -62,27 +59,24 @@ func originOf(h http.Header) Origin {
 	}
 }
 
-// StalenessUnknown is the staleness of a node that has not heard of a leader yet.
+// StalenessUnknown stands for an unknown age of data.
 const StalenessUnknown = time.Duration(1<<63 - 1)
 
-// Query selects the leases to list. The zero value selects all leases that are alive,
-// draining or held.
+// Query selects live leases, including draining and held (overdue, but spared in an outage) ones.
+// The zero value selects all.
 type Query struct {
 	Service string
-	Tags    []string          // the lease must have all of them
-	Meta    map[string]string // the lease must have all of them
-	Prefix  string            // prefix of the id
-	Owner   string            // the owner's devices and their children
-	Parent  string            // the children of this id
-	State   string            // "alive", "draining" or "held"
-	Fields  []string          // the fields to return for each lease; none means all
-	Limit   int               // leases in a page, at most 1000; 0 means 100
-	Cursor  string            // NextCursor of the previous page
+	Tags    []string          // all must match
+	Meta    map[string]string // all must match
+	Prefix  string            // of the id
+	Owner   string            // devices and their children
+	Parent  string
+	State   string   // "alive", "draining" or "held"
+	Fields  []string // to return; default all
+	Limit   int      // per page; default 100, at most 1000
+	Cursor  string   // the previous page's NextCursor
 
-	// At or AtRevision lists the leases as they were at an earlier time or revision. At
-	// means the last revision at or before that time. If the cluster no longer keeps that
-	// history, the error is one for which IsCompacted is true. The leases have no seq, no
-	// times of renewal and expiry, and no round trips.
+	// At or AtRevision lists the past, or fails with wire.CodeCompacted.
 	At         time.Time
 	AtRevision uint64
 }
@@ -117,37 +111,33 @@ func setParam[T comparable](v url.Values, name string, value T) {
 	}
 }
 
-// Alive returns one page of live leases, sorted by id.
+// Alive returns one page of leases, sorted by id. To find instances repeatedly, use [Client.View].
 func (c *Client) Alive(ctx context.Context, q Query, how ...ReadOption) (*wire.AlivePage, error) {
 	return readJSON[wire.AlivePage](ctx, c, wire.PathAlive, q.values(), how)
 }
 
-// AliveAll iterates over the live leases of all pages, sorted by id. An id that is alive
-// during the whole iteration comes exactly once. The iteration ends with the first error.
+// AliveAll iterates over all pages of [Client.Alive], up to the first error.
 func (c *Client) AliveAll(ctx context.Context, q Query, how ...ReadOption) iter.Seq2[wire.Lease, error] {
+	// The cursor is an id, so an id that is alive during the whole iteration comes exactly once.
 	return readPages(ctx, c, wire.PathAlive, q, how, func(p *wire.AlivePage) ([]wire.Lease, string) {
 		return p.Alive, p.NextCursor
 	})
 }
 
-// Lease returns one lease. If the lease has ended, it has a certificate, as long as the
-// cluster keeps that.
+// Lease reads the lease of an id. An ended lease has its end record in Certificate. An unknown id
+// fails with wire.CodeLeaseNotFound.
 func (c *Client) Lease(ctx context.Context, id string, how ...ReadOption) (*wire.Lease, error) {
 	return readJSON[wire.Lease](ctx, c, call.LeasePath(id), url.Values{}, how)
 }
 
-// The calls below send one request each and keep no lease alive. They are retried as
-// [Client.Do] describes, and return the same errors.
-
 // GrantOptions are the options of [Client.Grant].
 type GrantOptions struct {
-	Key       string // Idempotency-Key; with a key, a grant whose result is unknown can be tried again
-	Exclusive bool   // fail if the id is alive, instead of taking it over
+	Key       string // idempotency key, which allows retries
+	Exclusive bool   // fail with wire.CodeIDTaken instead of replacing a live lease
 }
 
-// Grant registers an id once. If id is empty, the cluster makes one. Without a key, Grant
-// tries again only if the previous try certainly had no effect. With a port and no address,
-// the lease gets the address of this machine, as in a [Registration].
+// Grant registers an id, or a new one if id is "", and does not renew the lease; [Client.Register]
+// does. A port without an address gets this machine's.
 func (c *Client) Grant(ctx context.Context, id string, reg wire.Registration, o GrantOptions) (*wire.Grant, error) {
 	if err := c.checkUsable(); err != nil {
 		return nil, err
@@ -187,13 +177,12 @@ func heartbeatCall(id string) transport.Call {
 	}
 }
 
-// Release gives a lease back and returns its certificate. Calling it again returns the same
-// certificate.
+// Release ends the lease with this epoch and returns its end record. It is idempotent.
 func (c *Client) Release(ctx context.Context, id string, epoch uint64) (*wire.Certificate, error) {
 	return callJSON[wire.Certificate](ctx, c, releaseCall(id, epoch), nil)
 }
 
-// ReleaseFailed is [Client.Release] for a holder that has failed. See [Lease.LeaveFailed].
+// ReleaseFailed is [Client.Release] for a holder that has failed.
 func (c *Client) ReleaseFailed(ctx context.Context, id string, epoch uint64, reason string) (*wire.Certificate, error) {
 	return c.release(ctx, releaseCall(id, epoch), epoch, &reason)
 }
@@ -237,27 +226,24 @@ const (
 	paramView       = "view"
 )
 
-// PingOptions are the options of [Client.Ping] and [Client.ReportRun]. A field that is zero keeps
-// the value of the earlier pings.
+// PingOptions describe a job and its run. A zero field keeps the job's earlier setting.
 type PingOptions struct {
-	TTL     time.Duration // longest time until the next ping; wire.DefaultPingTTL for a new lease
+	TTL     time.Duration // until the next ping; default wire.DefaultPingTTL
 	Service string
-	Address string // HOST or HOST:PORT
+	Address string
 	Port    int
-	Tags    []string          // replace all tags; an empty slice that is not nil removes them
-	Meta    map[string]string // sets these keys and keeps the others; an empty value removes its key
+	Tags    []string          // replace all tags unless nil
+	Meta    map[string]string // merged; an empty value removes its key
 
-	// Failed reports that the job has failed, which ends the lease until the next ping.
-	Failed bool
-	Reason string // needs Failed; cut to wire.MaxReason bytes
+	Failed bool // ends the lease until the next ping
+	Reason string
 
 	Schedule    string        // cron expression, in place of TTL
-	TZ          string        // time zone of Schedule, such as Europe/Berlin; UTC for a new job
-	Grace       time.Duration // how late a run may be; wire.DefaultJobGrace for a new job with a Schedule
-	MaxDuration time.Duration // how long a run may take after its start; Grace for a new job
+	TZ          string        // such as Europe/Berlin; default UTC
+	Grace       time.Duration // how late a run may be; default wire.DefaultJobGrace
+	MaxDuration time.Duration // of a run; default Grace
 
-	// AwaitRetry reports a failure only if no retry has succeeded when the grace ends. It applies to this run alone.
-	AwaitRetry bool
+	AwaitRetry bool // this failure counts only if no retry succeeds within Grace
 }
 
 // Ping registers or renews the lease of a job that runs now and then, without an epoch. It

@@ -21,8 +21,8 @@ import (
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
-// Client sends requests to one cluster, over any of its nodes. [New] makes a Client. It is
-// safe for concurrent use, and one Client is enough for a process.
+// Client talks to one cluster through any of its nodes. It is safe for concurrent use, and a process
+// needs only one.
 type Client struct {
 	sharedCaller
 
@@ -54,7 +54,7 @@ type Client struct {
 	ended atomic.Bool // Close has waited for all goroutines, so no more requests are sent
 }
 
-// New makes a client. It sends no request. An error means that the configuration is wrong.
+// New makes a client, and sends no request. An error means that the configuration is wrong. Defer [Client.Close].
 func New(config Config) (*Client, error) {
 	config = config.withDefaults()
 	credentials, err := loadCredentials(config)
@@ -110,13 +110,8 @@ func loadCredentials(config Config) (*transport.Credentials, error) {
 	})
 }
 
-// Close stops keeping all leases and gateways alive, waits for the client's goroutines, and
-// closes its connections. The leases expire after T. To end them at once, call
-// [Lease.Leave] first. Releases that are still pending get a last attempt, for at most 2 s.
-// Calls after Close return ErrClosed.
-//
-// Callbacks must not call Close, because it waits for them. Close returns nil for every
-// client that New made.
+// Close stops all renewals, watches and inboxes, and waits for them, so callbacks must not call it.
+// It ends no lease: call [Lease.Leave] first, or the lease expires. Pending releases get at most 2 s more.
 func (c *Client) Close() error {
 	if err := c.checkUsable(); err == errNotMade {
 		return err
@@ -202,24 +197,11 @@ func (c *Client) contextPastClose(parent context.Context, d time.Duration) (cont
 	}
 }
 
-// Do sends one request and returns the body and the headers of the answer, even if there is
-// an error. body is encoded as JSON, unless it is nil or a []byte with JSON. If out is not
-// nil, the answer is decoded into it. If the path belongs to a namespace and query names
-// none, the client adds its own.
-//
-// If there is no definite answer, Do tries again at another endpoint, as Config.Retry says.
-// It repeats every GET, PUT and DELETE, except an eviction, which could end a newer epoch.
-// It repeats a POST or PATCH only if the request certainly had no effect.
-//
-// A GET that sets no limit for staleness or consistency also goes to another node if the
-// first one has not heard of a leader for 10 s. If no node has newer data, the newest of
-// these answers is returned. A node that has never heard of a leader and has no data does
-// not count as an answer; if there is no other, the error is one for which IsTooStale is
-// true.
-//
-// The error is or wraps a *wire.Problem, a *StatusError, a *NoAnswerError or the cause of
-// ctx's end. The functions whose names begin with Is tell them apart.
+// Do sends a request of the HTTP API. body is nil, a []byte of JSON, or a value to encode. The response
+// is decoded into out unless that is nil, and returned even with an error. A request that may have
+// taken effect is retried only if it is idempotent.
 func (c *Client) Do(ctx context.Context, method, path string, query url.Values, body, out any) ([]byte, http.Header, error) {
+	// The path says whether a POST is idempotent, and which requests pass others in the queue.
 	k := transport.Call{Method: method, Path: path, Query: query, Repeat: isRepeatable(method, query)}
 	k.Priority = map[string]transport.Priority{wire.PathHeartbeats: transport.ForRenewal, wire.PathLookup: transport.ForRead}[path]
 	k.QuotaIsFinal = strings.HasPrefix(path, wire.PathCatalogNodes) // an agent has other records to send

@@ -10,44 +10,49 @@ import (
 )
 
 var (
-	// ErrClosed is returned if the client was closed.
+	// ErrClosed is the error of calls after Close.
 	ErrClosed = transport.ErrClosed
 
 	// errNotMade is returned by the methods of a Client that New did not make.
 	errNotMade = errors.New("this rollcall client is not initialized: call clientsdk.New")
 )
 
-// IsNoLeader reports whether the cluster had no leader or no quorum for the request.
+// IsNoLeader reports whether the cluster had no leader or no quorum.
 func IsNoLeader(err error) bool { return errors.Is(err, wire.CodeNoLeader) }
 
-// IsDenied reports whether the token is missing, unknown or does not allow the request.
+// IsDenied reports whether the token is missing, unknown or insufficient.
 func IsDenied(err error) bool { return transport.IsDenied(err) }
 
-// IsRetryable reports whether the same request may succeed later or at another endpoint.
+// IsRetryable reports whether the request may succeed later, as after an outage or a rate limit. A failed
+// write may still have taken effect.
 func IsRetryable(err error) bool { return transport.IsRetryable(err) }
 
 // causeUnknown stands in for the cause of an end whose record the cluster no longer keeps.
 const causeUnknown = "unknown"
 
-// Errors for the causes. errors.Is finds them in a *LostError with that cause.
+// The causes of a lease's end, for errors.Is.
 var (
 	ErrExpired  = errors.New("the lease expired")
-	ErrLeft     = errors.New("the lease was released") // also [Lease.Err] after [Lease.Leave]
+	ErrLeft     = errors.New("the lease was released") // also by its own Leave
 	ErrEvicted  = errors.New("the lease was evicted")
 	ErrReplaced = errors.New("a newer epoch holds the id")
 	ErrUnknown  = errors.New("the lease is no longer known")
 )
 
 var causeErrors = map[string]error{
-	wire.CauseExpired: ErrExpired, wire.CauseLeft: ErrLeft, wire.CauseEvicted: ErrEvicted, wire.CauseReplaced: ErrReplaced, causeUnknown: ErrUnknown,
+	wire.CauseExpired:  ErrExpired,
+	wire.CauseLeft:     ErrLeft,
+	wire.CauseEvicted:  ErrEvicted,
+	wire.CauseReplaced: ErrReplaced,
+	causeUnknown:       ErrUnknown,
 }
 
-// LostError says that the cluster has ended a lease, and why.
+// LostError describes a lease that the cluster has ended. It wraps a cause, such as [ErrExpired].
 type LostError struct {
 	ID           string
-	Epoch        uint64            // the epoch that ended; 0 if the answer to its registration was lost
-	CurrentEpoch uint64            // the epoch that holds the id now; 0 if it is not known
-	Certificate  *wire.Certificate // nil if the cluster sent none
+	Epoch        uint64
+	CurrentEpoch uint64            // of the id's new holder, or 0
+	Certificate  *wire.Certificate // the end record, or nil
 	Final        bool              // the client does not register the id again
 
 	cause  string // such as wire.CauseExpired
@@ -62,7 +67,7 @@ func (e *LostError) Error() string {
 	return text
 }
 
-// Unwrap returns the error for the cause, such as ErrExpired.
+// Unwrap returns the cause.
 func (e *LostError) Unwrap() error {
 	return cmp.Or(causeErrors[e.cause], ErrUnknown)
 }

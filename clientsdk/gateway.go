@@ -19,50 +19,42 @@ import (
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
+// Errors of a [Gateway].
 var (
-	// ErrGatewayFull is returned if the gateway tracks GatewayConfig.Leases leases already.
 	ErrGatewayFull = errors.New("the gateway already tracks as many leases as GatewayConfig.Leases allows")
-	// ErrNotTracked is returned for an id that the gateway does not track.
-	ErrNotTracked = errors.New("the gateway does not track this id")
+	ErrNotTracked  = errors.New("the gateway does not track this id")
 
 	// errGatewayNotMade is returned by the methods of a Gateway that NewGateway did not
 	// make.
 	errGatewayNotMade = errors.New("this gateway is not initialized: call clientsdk.NewGateway")
 )
 
-// GatewayConfig has the limits of a gateway.
+// GatewayConfig tunes a [Gateway].
 type GatewayConfig struct {
-	Leases  int           // limit of tracked leases (default 100,000); each takes about 200 bytes
-	Batch   int           // limit of heartbeats in one request (default 1,000, at most 10,000)
-	Workers int           // limit of requests at the same time (default 2)
-	Linger  time.Duration // how long a heartbeat waits for others, to be sent in one request with them (default 20 ms; a negative value means no waiting)
-	// TTL is the shortest TTL of the leases that are passed to Track (default 10 s, as in
-	// the cluster). If an endpoint does not answer within about a sixth of it, the next one
-	// is asked.
-	TTL time.Duration
+	Leases  int           // limit (default 100,000)
+	Batch   int           // per request (default 1,000)
+	Workers int           // concurrent requests (default 2)
+	Linger  time.Duration // wait to fill a batch (default 20 ms; negative: none)
+	TTL     time.Duration // shortest among leases passed to Track (default 10 s)
 
-	// OnResults is called with the results of each request. Only one call runs at a time,
-	// and its worker sends nothing until it returns. If it panics or calls runtime.Goexit,
-	// that ends only this call and is logged. nil: not called.
-	OnResults func([]BeatResult)
+	OnResults func([]BeatResult) // one call at a time, which blocks its worker
 }
 
-// BeatResult is the result of one heartbeat.
+// BeatResult is the result of a heartbeat.
 type BeatResult struct {
 	ID      string
 	Epoch   uint64
 	Seq     uint64
-	Sent    time.Time // T counts from here: the heartbeat that took effect was sent at this time or later
-	Pending int       // messages in the mailbox of the id
-	Code    wire.Code // why the cluster refused the heartbeat; "" if it did not
-	Err     error     // not nil if there was no definite answer; the next heartbeat carries the next seq
+	Sent    time.Time // the TTL counts from here
+	Pending int       // messages in the mailbox
+	Code    wire.Code // of a refusal, or ""
+	Err     error     // there was no definite response
 }
 
 // Acknowledged reports whether the lease was renewed.
 func (r BeatResult) Acknowledged() bool { return r.Code == "" && r.Err == nil }
 
-// Gone reports whether the epoch has ended. Then the gateway no longer tracks it, and the
-// device needs a new grant.
+// Gone reports whether the lease has ended, so that the device needs a new grant.
 func (r BeatResult) Gone() bool {
 	switch r.Code {
 	case wire.CodeLeaseEnded, wire.CodeSuperseded, wire.CodeLeaseNotFound:
@@ -71,10 +63,8 @@ func (r BeatResult) Gone() bool {
 	return false
 }
 
-// Gateway renews the leases of many devices, with many heartbeats in one request. It renews
-// the lease of a device only when Beat is called for it, so a device that falls silent
-// loses its lease. A Gateway is safe for concurrent use. In a secured cluster it needs a token
-// with the role gateway or service.
+// Gateway renews the leases of many devices in batches, each only when Beat is called for it. It is
+// safe for concurrent use, and needs the role gateway or service.
 type Gateway struct {
 	client *Client
 	config GatewayConfig
@@ -91,7 +81,7 @@ type Gateway struct {
 	queue  list.List // of *trackedLease; each is in it at most once, so it is no longer than leases
 }
 
-// trackedLease is the lease of one device.
+// trackedLease is the lease of one device. It takes about 200 bytes.
 type trackedLease struct {
 	id        string
 	epoch     uint64
@@ -102,7 +92,7 @@ type trackedLease struct {
 	beatAgain bool          // Beat was called in the meantime, so another heartbeat follows
 }
 
-// NewGateway starts a gateway. It runs until it or its client is closed.
+// NewGateway starts a gateway. Defer its Close.
 func NewGateway(c *Client, config GatewayConfig) (*Gateway, error) {
 	if err := c.checkUsable(); err != nil {
 		return nil, err
@@ -129,9 +119,7 @@ func NewGateway(c *Client, config GatewayConfig) (*Gateway, error) {
 	return g, nil
 }
 
-// Close stops the gateway and waits for its workers. It drops heartbeats that are not sent
-// yet, and the leases run out unless something else renews them. OnResults must not call
-// Close. Close returns nil.
+// Close stops the gateway, so its leases expire. OnResults must not call it.
 func (g *Gateway) Close() error {
 	if g.client == nil {
 		return errGatewayNotMade
@@ -141,14 +129,8 @@ func (g *Gateway) Close() error {
 	return nil
 }
 
-// Grant registers a device and tracks its lease. If the gateway is full or was closed in
-// the meantime, Grant returns the grant together with ErrGatewayFull or ErrClosed, and does
-// not track the lease. After any other error the device has no lease. If it is unknown
-// whether the cluster made the grant, the gateway gives it back in the background, as
-// [Lease.Leave] does.
-//
-// The registration of a port needs the address of the device. The gateway does not add its
-// own.
+// Grant registers a device and tracks its lease. A full or closed gateway may return an untracked grant
+// with the error.
 func (g *Gateway) Grant(ctx context.Context, id string, reg wire.Registration) (*wire.Grant, error) {
 	if err := g.checkUsable(); err != nil {
 		return nil, err
@@ -160,7 +142,7 @@ func (g *Gateway) Grant(ctx context.Context, id string, reg wire.Registration) (
 	k.Unsure = &unsure
 	grant, err := callJSON[wire.Grant](ctx, g.client, k, reg)
 	if err != nil {
-		if unsure {
+		if unsure { // the cluster may have made the grant, which nobody would renew
 			ttl := max(time.Duration(reg.TTLMS)*time.Millisecond, g.config.TTL)
 			g.client.spawn(func() { g.client.keepGivingBack(unreleased{id: id, ttl: ttl, request: in}) })
 		}
@@ -170,9 +152,7 @@ func (g *Gateway) Grant(ctx context.Context, id string, reg wire.Registration) (
 	return grant, g.trackLease(&trackedLease{id: grant.ID, epoch: grant.Epoch, ttl: ttl, seq: grant.Seq})
 }
 
-// Track begins to renew an epoch that was granted before. seq is the last one that was used
-// in this epoch. If the cluster has another one, the gateway continues from there. Track
-// replaces an earlier epoch of the same id.
+// Track adopts a lease that was granted before. seq is its last heartbeat's, or 0.
 func (g *Gateway) Track(id string, epoch, seq uint64) error {
 	return g.trackLease(&trackedLease{id: id, epoch: epoch, ttl: g.config.TTL, seq: seq})
 }
@@ -202,7 +182,7 @@ func (g *Gateway) trackLease(t *trackedLease) error {
 	return nil
 }
 
-// Forget stops tracking an id. Its lease ends after T, unless something else renews it.
+// Forget stops tracking an id, so its lease expires.
 func (g *Gateway) Forget(id string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -227,8 +207,7 @@ func (g *Gateway) Tracked() int {
 	return len(g.leases)
 }
 
-// Beat says that a device is alive now, so that the gateway renews its lease. It returns at
-// once. Calling it again before the heartbeat was sent has no further effect.
+// Beat queues a renewal for a device that is alive now, and returns at once.
 func (g *Gateway) Beat(id string) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -7,18 +7,17 @@ import (
 	"github.com/rollcall/rollcall/internal/sdk/callback"
 )
 
-// ErrHealthTimeout is the cause of an UnwellError if Health did not return in time.
+// ErrHealthTimeout says that a health check did not return in time.
 var ErrHealthTimeout = errors.New("the health check took too long")
 
-// UnwellError says that a lease is not renewed because Registration.Health returned an
-// error.
+// UnwellError says that a lease is not renewed because its health check fails.
 type UnwellError struct{ Err error }
 
 func (e *UnwellError) Error() string {
 	return "the lease is not renewed, because the health check failed: " + e.Err.Error()
 }
 
-// Unwrap returns the error of Health.
+// Unwrap returns Err.
 func (e *UnwellError) Unwrap() error { return e.Err }
 
 // callHealth returns nil if the application is healthy. A call that does not return in time counts as a

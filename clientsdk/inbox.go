@@ -13,16 +13,13 @@ import (
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
-// InboxConfig has the limits of an inbox.
+// InboxConfig tunes [Client.Inbox].
 type InboxConfig struct {
-	Workers int           // limit of messages that are handled at the same time (default 1); several workers keep no order
-	Batch   int           // limit of messages that were read and are not acknowledged yet (default 100, at most 1,000); each has up to 64 KiB. By default up to 1,000 smaller ones that a session has pushed may wait besides
-	Wait    time.Duration // how long one request waits for new messages (default 20 s, at most 5 minutes); see also Config.LowTraffic
+	Workers int           // concurrent handlers (default 1); several keep no order
+	Batch   int           // messages read ahead (default 100)
+	Wait    time.Duration // of one long poll (default 20 s)
 
-	// OnGap is called with the offsets of messages that expired before this inbox could
-	// read them. If it panics or calls runtime.Goexit, that ends only this call and is
-	// logged. nil: not called.
-	OnGap func(wire.Gap)
+	OnGap func(wire.Gap) // reports messages that expired unread
 }
 
 func (c InboxConfig) withDefaults() (InboxConfig, error) {
@@ -37,44 +34,20 @@ func (c InboxConfig) withDefaults() (InboxConfig, error) {
 	return c, nil
 }
 
-// Inbox reads the messages in the mailbox of a lease and calls handler for each of them. It
-// also handles messages that were sent during earlier epochs. It returns when ctx ends or
-// the lease is lost for good.
+// Inbox calls handler for each message in the mailbox of l's id, including mail from before l was
+// registered. It blocks, and retries through outages, until ctx ends, the lease ends for good, or the
+// cluster refuses the token. It then cancels the handler's context, waits for the handler, and returns
+// the cause, never nil. Run one Inbox per id: a mailbox is no work queue.
 //
-// If handler returns nil, the message is acknowledged. It can come again only if the
-// acknowledgement does not arrive, so each message is handled at least once. Acks and nacks are
-// retried through any outage. A message whose TTL runs out before its turn is neither handled
-// nor acknowledged.
+// If handler returns nil, the message is acknowledged. Delivery is at least once, so make the handler
+// idempotent. After an error or a panic the message comes again, with growing pauses, until its TTL is
+// over. It then becomes a dead letter; see also [GiveUp]. Other clients can read the error's text.
 //
-// If handler returns an error, panics or calls runtime.Goexit, the message is nacked and comes
-// again after a pause, until its TTL is over. Then it becomes a dead letter. An error of [GiveUp]
-// or [Received.Decode] makes it one at once. The reason is the text of the error, as for
-// [Lease.LeaveFailed], or the place of the panic.
+// With one worker, messages come in order, and a failed one holds back the later ones, except for mail
+// from tickets, to services and to people.
 //
-// With one worker, messages are handled in the order of their offsets, and a failed message holds
-// back the later ones. Messages from tickets and to services hold nothing back, and neither do the
-// messages in a person's mailbox: see [wire.Message]. With several workers, later messages pass
-// a failed one, but no two workers have the same message.
-//
-// A mailbox is no work queue. It should have only one inbox, and a second process cannot share it.
-//
-// The handler is called only while the lease is certainly held ([Lease.Valid]). If another
-// process takes the id, it gets the messages too, so the context of the handler ends with
-// the *LostError. With Registration.Reclaim, the inbox goes on when the lease has the id
-// again, beginning with the oldest message.
-//
-// The inbox sizes its requests by the speed of the link, so that heartbeats get through beside a
-// backlog. It waits for a response as long as bytes arrive.
-//
-// When the inbox ends, the context of the handler ends too, and Inbox waits for the
-// handler. It still acknowledges the messages that were handled until then, for at most
-// Config.RequestTimeout, even if the handler itself has called [Lease.Leave]. An error that
-// the handler returns after the end is ignored, and the message is not given back.
-//
-// Inbox returns the cause of ctx's end, the reason why the lease has ended, or the error if
-// the cluster refuses for good to return messages, because a field or the token is wrong.
-// If nodes cannot be reached or have no leader, it keeps trying. With Config.TokenFile, it
-// also waits for a token that has expired or was revoked to be replaced.
+// The handler is called only while the lease is certainly held. If another process takes the id, the
+// handler's context ends with a [*LostError].
 func (c *Client) Inbox(ctx context.Context, l *Lease, config InboxConfig, handler func(context.Context, Received) error) error {
 	if err := c.checkUsable(); err != nil {
 		return err
@@ -91,6 +64,8 @@ func (c *Client) Inbox(ctx context.Context, l *Lease, config InboxConfig, handle
 	ctx, cancel := c.untilClosed(ctx)
 	defer cancel(context.Canceled)
 	b := &inbox{client: c, lease: l, config: config, handle: handler, maxQueued: maxQueued, followsTTL: followsTTL}
+
+	// With Registration.Reclaim the lease may get its id back. The inbox then continues with the oldest message.
 	for {
 		if err := l.awaitValid(ctx, 0); err != nil {
 			return err
@@ -158,6 +133,10 @@ func (b *inbox) restart() *inbox {
 // handleMail starts the workers, reads messages, and waits until all goroutines have ended.
 // It returns why the inbox has ended. If that is a *LostError that is not final, another
 // process holds the id now.
+//
+// Messages that were handled before the end are still acknowledged, for at most
+// Config.RequestTimeout, even if a handler has called Lease.Leave. An error that a handler returns
+// after the end is ignored, and its message is not nacked.
 func (b *inbox) handleMail(ctx context.Context) error {
 	if s := b.client.session; s != nil {
 		defer s.subscribeInbox(b)()

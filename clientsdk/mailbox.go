@@ -16,23 +16,17 @@ import (
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
-// Message is a message to send. It has either a Body or Binary, of at most 64 KiB.
+// Message is a message to send, with a Body or Binary of at most 64 KiB.
 type Message struct {
-	// ID is a UUID. If it is "", Send makes one. Sending a message with the same ID again
-	// has no effect as long as the mailbox remembers the ID, which is 24 h after the
-	// message has ended.
-	ID     string
-	From   string        // sender, as information for the reader; at most 128 bytes
-	Body   any           // any value that encoding/json can encode
-	Binary []byte        // the content instead of Body, unless it is nil
-	TTL    time.Duration // how long the message can wait to be read, counted from the call of Send: 1 ms to 30 days, 0 means 24 h
-	// Strict holds the later messages of the mailbox back until this one is acknowledged, expired or a
-	// dead letter, even if it does not fail or the reader has several workers. Tickets cannot set it.
-	Strict bool
+	ID     string // a UUID (default random); the mailbox drops duplicates
+	From   string // for the reader; at most 128 bytes
+	Body   any    // encoded as JSON
+	Binary []byte
+	TTL    time.Duration // default 24 h, at most 30 days
+	Strict bool          // later messages wait for this one, even with several workers
 }
 
-// ErrMessageExpired is returned by Send if the TTL of the message ran out before a
-// try was sent. The message may still have arrived with an earlier try.
+// ErrMessageExpired says that a message's TTL ran out while Send was retrying.
 var ErrMessageExpired = errors.New("the message expired before it could be sent")
 
 // remakeBody returns the function that makes the body for a further try. The body has only
@@ -54,22 +48,22 @@ func (m *Message) remakeBody(body wire.NewMessage, c bootclock.Clock) func() ([]
 	}
 }
 
-// Received is a message that was read from a mailbox.
+// Received is a message from a mailbox.
 type Received struct {
-	To         string // the mailbox
+	To         string
 	ID         string
-	Offset     uint64 // position in the mailbox, which rises in the order of sending
+	Offset     uint64
 	From       string
-	Owner      string          // the owner to whom the message was sent, if any
-	Service    string          // the service to which the message was sent, if any
-	Body       json.RawMessage // nil if the message is binary
-	Binary     []byte          // nil if the message has a Body
+	Owner      string // set by SendToOwner
+	Service    string // set by SendToService
+	Body       json.RawMessage
+	Binary     []byte
 	EnqueuedAt time.Time
-	Attempts   int    // how often the message was given back
-	Reason     string // why it was given back the last time
+	Attempts   int    // failures so far
+	Reason     string // of the last failure
 }
 
-// Decode decodes the JSON of Body into out. No retry can fix its error, so that is marked with [GiveUp].
+// Decode unmarshals Body into out. Its error is marked with [GiveUp].
 func (m *Received) Decode(out any) error {
 	if m.Binary != nil {
 		return GiveUp(fmt.Errorf("message %s is binary, not JSON", m.ID))
@@ -95,26 +89,20 @@ func newReceived(to string, m *wire.Message) (Received, error) {
 	return r, nil
 }
 
-// Send puts a message into the mailbox of an id. The id need not be alive, and need not
-// have existed before. Send returns when a majority of the voters has the message on disk.
-//
-// All tries carry the same message ID. So a message that arrived although its answer was
-// lost is not stored twice, and Sent.Duplicate is true. If Send fails, the message may
-// still have arrived. Send it again with the same Message.ID, and it arrives once.
+// Send stores a message durably in the mailbox of an id, which need not be alive or known. Its holder
+// reads it with [Client.Inbox]. After an error the message may still have arrived: send it again with
+// the same Message.ID, and it arrives once.
 func (c *Client) Send(ctx context.Context, to string, m Message) (*wire.Sent, error) {
 	return sendMessage[wire.Sent](ctx, c, call.MailboxPath(to), transport.Recipient{ID: to}, m)
 }
 
-// SendToOwner puts a message into the mailbox of each device of an owner. Until a device
-// acknowledges the message, each new device of the owner gets it too. It is retried like
-// [Client.Send].
+// SendToOwner is [Client.Send] to each device of an owner. New devices get the message too, until
+// one acknowledges it.
 func (c *Client) SendToOwner(ctx context.Context, owner string, m Message) (*wire.Delivered, error) {
 	return sendMessage[wire.Delivered](ctx, c, ownerPath(owner), transport.Recipient{Owner: owner}, m)
 }
 
-// SendToService puts a message into the mailbox of each live lease of a service, or of the
-// device whose membership that lease is. Leases that register later do not get it. It is
-// retried like [Client.Send].
+// SendToService is [Client.Send] to each lease that is in a service now, or to each device in a room.
 func (c *Client) SendToService(ctx context.Context, service string, m Message) (*wire.Delivered, error) {
 	return sendMessage[wire.Delivered](ctx, c, wire.PathServices+"/"+url.PathEscape(service), transport.Recipient{Service: service}, m)
 }

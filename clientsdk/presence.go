@@ -19,8 +19,7 @@ var errNoOwner = call.InvalidField("owner", "no owner is named")
 
 func ownerPath(owner string) string { return wire.PathOwners + "/" + url.PathEscape(owner) }
 
-// Owner returns whether an owner is online, and its devices or when it was last seen. An owner
-// that the cluster does not know is offline.
+// Owner returns an owner's presence and devices. An unknown owner is offline.
 func (c *Client) Owner(ctx context.Context, owner string, how ...ReadOption) (*wire.Owner, error) {
 	if owner == "" {
 		return nil, errNoOwner
@@ -28,21 +27,19 @@ func (c *Client) Owner(ctx context.Context, owner string, how ...ReadOption) (*w
 	return readJSON[wire.Owner](ctx, c, ownerPath(owner), url.Values{}, how)
 }
 
-// Lookup returns the presence of owners and the live leases of ids, up to 1,000 together, as of
-// one revision.
+// Lookup reads up to 1,000 owners and live leases at one revision.
 func (c *Client) Lookup(ctx context.Context, names wire.Lookup, how ...ReadOption) (*wire.Found, error) {
 	k := transport.Call{Method: http.MethodPost, Path: wire.PathLookup, Query: url.Values{}, Repeat: true, Priority: transport.ForRead}
 	return callJSON[wire.Found](ctx, c, k, names, how...)
 }
 
-// Follow delivers the presence of each of 1 to 1,000 owners, and then again whenever one comes
-// online or goes offline. It resumes and ends like [Client.Watch]. If the cluster no longer
-// keeps the events that it has missed, it delivers the owners whose presence differs by then.
+// Follow delivers the presence of 1 to 1,000 owners, and again whenever one comes online or goes
+// offline. It resumes and ends like [Client.Watch].
 func (c *Client) Follow(ctx context.Context, owners ...string) iter.Seq2[wire.Presence, error] {
 	return c.follow(ctx, wire.ViewOwners, owners)
 }
 
-// FollowStatus is [Client.Follow] with Presence.Status, and also delivers each change of that.
+// FollowStatus is [Client.Follow] with Presence.Status and its changes.
 func (c *Client) FollowStatus(ctx context.Context, owners ...string) iter.Seq2[wire.Presence, error] {
 	return c.follow(ctx, wire.ViewStatus, owners)
 }
@@ -52,6 +49,8 @@ func (c *Client) follow(ctx context.Context, view string, owners []string) iter.
 		if len(owners) == 0 {
 			return errNoOwner
 		}
+
+		// After a gap in the events comes a new snapshot, of which only the differences are delivered.
 		known := map[string]wire.Presence{}
 		return watchView(ctx, c, WatchQuery{Owners: owners}, view, func(event wire.OwnersEvent) bool {
 			for _, p := range event.Owners {
@@ -68,9 +67,7 @@ func (c *Client) follow(ctx context.Context, view string, owners []string) iter.
 	})
 }
 
-// WatchCount delivers the number of leases and of owners in a service, or in the namespace if
-// service is "", and then again whenever they have changed, at most four times a second. It
-// reconnects and ends like [Client.Watch].
+// WatchCount follows the numbers of leases and owners in a service, or in the namespace for "".
 func (c *Client) WatchCount(ctx context.Context, service string) iter.Seq2[wire.CountEvent, error] {
 	return stream(ctx, c, func(ctx context.Context, yield func(wire.CountEvent) bool) error {
 		last := wire.CountEvent{Leases: -1}
@@ -101,10 +98,10 @@ func watchView[T any](ctx context.Context, c *Client, q WatchQuery, view string,
 	return cmp.Or(failure, err)
 }
 
-// ChooseStatus returns a patch for a device that sets the status of its owner, such as
-// wire.StatusBusy, for all devices and later visits. The client does not repeat the choice when it
-// registers the device again, because the person may have chosen another elsewhere.
+// ChooseStatus returns a patch for a device's [Lease.Update] that sets its owner's status, such as
+// wire.StatusBusy, for all devices and later visits.
 func ChooseStatus(status string) wire.Patch {
+	// A new registration of the device does not repeat the choice, because the person may have chosen another elsewhere.
 	return wire.Patch{Choice: &wire.StatusChoice{Status: status}}
 }
 

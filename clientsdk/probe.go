@@ -10,8 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/sdk/probing"
 )
 
-// Probe is a health check for Registration.Health. It returns an error if something does not
-// work, and must return when its context ends.
+// Probe is a check for Registration.Health. It must return when its context ends.
 type Probe = func(context.Context) error
 
 // ProbeTCP succeeds if addr (host:port) accepts a connection within limit.
@@ -24,11 +23,11 @@ func ProbeAny(tcpAddr, httpURL string, limit time.Duration) Probe {
 	return probing.Any(ProbeTCP(tcpAddr, limit), HTTPProbe{URL: httpURL, Timeout: limit}.Check)
 }
 
-// HTTPProbe checks a URL over a new connection each time, without a proxy. Its method Check is a [Probe].
+// HTTPProbe checks a URL, without a proxy. Its method Check is a [Probe].
 type HTTPProbe struct {
 	URL             string
-	Method          string      // default GET
-	Header          http.Header // may have Host
+	Method          string // default GET
+	Header          http.Header
 	Body            string
 	FollowRedirects bool          // another origin gets neither Header nor Body
 	Timeout         time.Duration // 0 leaves it to the context

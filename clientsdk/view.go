@@ -23,19 +23,18 @@ import (
 // errViewClosed is the error of a [View] after its Close.
 var errViewClosed = errors.New("the view is closed")
 
-// View is a local list of the leases that match a query. A watch keeps it current, and it
-// keeps its last list while the cluster is unreachable or refuses the token. It is safe for
-// concurrent use.
+// View is a local list of leases that follows the cluster, and keeps its last state during an outage.
+// It is safe for concurrent use.
 type View struct {
 	client *Client
 	query  Query
 	stop   context.CancelCauseFunc
 	done   chan struct{}
 
-	mu      sync.Mutex // guards the fields below
-	current *leaseSet  // nil until the first list
-	changed notify.Signal
-	err     error // why the watch has no connection, or why it ended
+	mu      sync.Mutex    // guards the fields below
+	current *leaseSet     // nil until the first list
+	changed notify.Signal // before the first list, also for each new err
+	err     error         // why the watch has no connection, or why it ended
 
 	// doubted is a list that lost all instances at once. It follows the events in place of
 	// current, and replaces it when an instance registers or a quorum confirms it.
@@ -44,11 +43,8 @@ type View struct {
 	stopConfirm context.CancelFunc
 }
 
-// View starts a view of the leases that match q, and waits for its first list. While the
-// cluster is unreachable it keeps trying until ctx ends; a refused query or token fails at
-// once. ctx bounds only this wait: the view runs until it or the client is closed.
-//
-// q may have Service, Tags, Meta, Prefix, Owner, Parent and State. Its other fields are an error.
+// View starts a view and waits for its first list, which may be empty. ctx bounds only this wait; defer
+// [View.Close]. It retries through outages, but not after a refusal. q may have only filters.
 func (c *Client) View(ctx context.Context, q Query) (*View, error) {
 	v, err := c.StartView(q)
 	if err != nil {
@@ -75,8 +71,7 @@ func (c *Client) View(ctx context.Context, q Query) (*View, error) {
 	}
 }
 
-// StartView is [Client.View] without waiting, for a program that must start while the cluster
-// is down. The view has no list at first, and also keeps trying after a refusal.
+// StartView is [Client.View] without waiting. It keeps trying even after a refusal.
 func (c *Client) StartView(q Query) (*View, error) {
 	if err := c.checkUsable(); err != nil {
 		return nil, err
@@ -97,15 +92,9 @@ func (c *Client) StartView(q Query) (*View, error) {
 	return v, nil
 }
 
-// List returns the leases sorted by id, and a channel that is closed when there is a newer
-// list. Draining and held leases are included; see [ReadyAddress]. Heartbeats do not update
-// the list, so ignore a lease's seq, times of renewal and expiry, and round trips.
-//
-// All callers share the slice and must not modify it; the view never does. The first call
-// after a change builds it, and further calls cost nothing.
-//
-// After [Client.StartView] the slice is nil until the first list has arrived. In that time the
-// channel is also closed when Err has a new failure.
+// List returns the leases sorted by id, and a channel that is closed at the next change. It is cheap
+// enough for every request. Do not modify the slice, which is nil before the first list. It includes
+// draining leases, so pick instances with [ReadyAddress]. Heartbeats do not update it.
 func (v *View) List() (leases []wire.Lease, changed <-chan struct{}) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -115,9 +104,8 @@ func (v *View) List() (leases []wire.Lease, changed <-chan struct{}) {
 	return leases, v.changed.Next()
 }
 
-// Age returns how far the list may be behind the cluster: the staleness that a node last
-// reported for it, plus the time since that report arrived. In a healthy cluster it stays
-// below about 2 s, even if nothing changes. It is StalenessUnknown before the first list.
+// Age returns how far the list may lag behind the cluster: normally under 2 s, and [StalenessUnknown]
+// at first.
 func (v *View) Age() time.Duration {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -127,9 +115,7 @@ func (v *View) Age() time.Duration {
 	return v.current.age.now(v.client.clock)
 }
 
-// Err returns why the view is not being updated: the cluster refuses it, several attempts to
-// connect have failed, no quorum confirms an empty list, or the view is closed. Otherwise it
-// returns nil.
+// Err returns why the view is not being updated, or nil.
 func (v *View) Err() error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -139,21 +125,20 @@ func (v *View) Err() error {
 	return v.doubt
 }
 
-// Service returns the service of the view's query.
+// Service returns the query's service.
 func (v *View) Service() string { return v.query.Service }
 
-// Done returns a channel that is closed when the view or its client has been closed.
+// Done is closed when the view or its client is closed.
 func (v *View) Done() <-chan struct{} { return v.done }
 
-// Close ends the watch and waits for it. List keeps returning the last list.
+// Close stops the updates. List keeps its last result.
 func (v *View) Close() {
 	v.stop(errViewClosed)
 	<-v.done
 }
 
-// ReadyAddress returns the HOST:PORT at which an instance takes requests. It returns "" if the
-// lease drains, also while it is held, lacks a host or a port, or is a ticket's (see
-// [wire.Lease.ByTicket]). 0.0.0.0 and :: are no hosts.
+// ReadyAddress returns the HOST:PORT at which an instance takes requests, or "" if it is draining,
+// lacks a host or port, or was registered with a ticket.
 func ReadyAddress(l *wire.Lease) string {
 	host, _ := wire.SplitAddress(l.Address, l.Port)
 	if isDraining(l) || l.Port == 0 || host == "" || net.ParseIP(host).IsUnspecified() || l.ByTicket() {

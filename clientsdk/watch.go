@@ -19,26 +19,17 @@ import (
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
-// WatchQuery selects the leases to watch. The zero value selects all of them.
+// WatchQuery selects the leases to watch. The zero value selects all.
 type WatchQuery struct {
 	Service string
 	ID      string
-	Prefix  string   // prefix of the id
-	Tags    []string // the lease must have all of them
+	Prefix  string   // of the id
+	Tags    []string // all must match
 
-	// Either IDs or Owners selects the leases that have one of up to 1,000 ids or owners. nil
-	// selects all leases, and an empty list is an error. ID counts as one more of IDs.
-	IDs, Owners []string
+	IDs, Owners []string // one of them, with 1 to 1,000 entries, or nil
 
-	// After begins the watch after this revision and without a snapshot. It is the revision
-	// up to which an earlier watch has delivered changes. nil begins with a snapshot.
-	After *uint64
-
-	// Bookmarks asks for changes of type "bookmark", which report progress at least every
-	// 15 s while nothing else happens. A program that stores the last revision, to continue
-	// from it later, needs them: otherwise the stored revision becomes too old while no
-	// lease changes.
-	Bookmarks bool
+	After     *uint64 // resume after this revision, without a snapshot
+	Bookmarks bool    // report the revision every 15 s, for After
 }
 
 func (q WatchQuery) values() url.Values {
@@ -53,42 +44,20 @@ func (q WatchQuery) values() url.Values {
 	return v
 }
 
-// Change is what a watch delivers: an event, a part of a snapshot, or a bookmark.
+// Change is an event, a part of a snapshot, or a bookmark, as its Type says.
 type Change struct {
-	// Event is the change of a lease. For a snapshot or a bookmark, only its Revision and
-	// Type are set.
 	wire.Event
 
-	// Leases are the live leases of a Change of type "snapshot", at most 1,000. More is
-	// true if further parts of the same snapshot follow.
-	Leases []wire.Lease
-	More   bool
-
-	// Restarted is true in the first part of a snapshot with which the watch had to begin
-	// again. The cluster no longer keeps the events that the watch has missed, or the
-	// cluster itself was restarted from nothing. All leases that were delivered before are
-	// void.
-	Restarted bool
+	Leases    []wire.Lease // of a "snapshot"
+	More      bool         // further parts follow
+	Restarted bool         // this snapshot replaces everything delivered before
 
 	data []byte // the JSON of an event of wire.ViewOwners or wire.ViewCount
 }
 
-// Watch delivers a snapshot of all live leases, and then every change of them, once and in
-// order. If WatchQuery.After is set, it begins after that revision and without a snapshot.
-//
-// If the connection breaks, the watch continues with another node where it was. It also does
-// so within 5 s after its node has frozen, and after 45 s of silence in any case. If the
-// cluster no longer keeps the missing events, or was restarted from nothing, the watch begins
-// again with a snapshot, which is marked as Restarted.
-//
-// The last value has the error that ended the watch: the cause of ctx's end, together with
-// the last failure if there was no connection, or a refusal for good, because a field or
-// the token is wrong. There is no such value if the caller leaves the loop. With
-// Config.TokenFile, a running watch whose token has expired or was revoked waits for a new one.
-//
-// Watch runs on the goroutine of the caller and holds one connection. Changes wait in the
-// network until the caller takes them. A watch that falls too far behind begins again with
-// a snapshot.
+// Watch delivers a snapshot of the live leases, and then each change, once and in order. It resumes
+// after failures, with a new snapshot if the missed events are gone. It ends with an error when ctx
+// ends or the cluster refuses it. For only the current list, use [Client.View].
 func (c *Client) Watch(ctx context.Context, q WatchQuery) iter.Seq2[Change, error] {
 	return stream(ctx, c, func(ctx context.Context, yield func(Change) bool) error {
 		if q.IDs != nil && len(q.IDs) == 0 || q.Owners != nil && len(q.Owners) == 0 {
@@ -117,7 +86,9 @@ func stream[T any](ctx context.Context, c *Client, run func(ctx context.Context,
 // errEnough means that the caller has left its loop.
 var errEnough = errors.New("the caller has left its loop")
 
-// watcher is one watch, over all its connections.
+// watcher is one watch, over all its connections. It runs on the caller's goroutine, so changes wait in
+// the network until the caller takes them. It leaves a frozen node within 5 s, and a silent connection
+// after 45 s. With Config.TokenFile, it waits for a new token if its own has expired or was revoked.
 type watcher struct {
 	client    *Client
 	query     url.Values
