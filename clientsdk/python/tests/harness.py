@@ -18,6 +18,15 @@ PACKAGE = Path(__file__).resolve().parents[1]
 BINARY = os.getenv("ROLLCALL_BIN") or str(PACKAGE.parents[1] / "bin/rollcall")
 TIMEOUT = 30
 
+# The interpreter for a test's program. Warnings are errors, except two that the client cannot avoid.
+PYTHON = [
+    sys.executable,
+    "-u",
+    "-Werror",
+    "-Wignore:This process:DeprecationWarning",  # a fork beside a thread
+    "-Wignore:Module globals is missing:DeprecationWarning",  # Python 3.15 prints a traceback in a spawned child
+]
+
 
 def eventually(condition):
     deadline = time.monotonic() + TIMEOUT
@@ -34,7 +43,7 @@ def command(*args):
 def python(source, status=0):
     """Run a program that has `client`, and return its lines. A successful one must not write to stderr."""
     source = "import os, rollcall, signal, sys, threading\nclient = rollcall.Client()\n" + textwrap.dedent(source)
-    args = [sys.executable, "-W", "ignore::DeprecationWarning", "-uc", source]
+    args = [*PYTHON, "-Wignore::ResourceWarning", "-c", source]  # most programs leave `client` open on purpose
     result = subprocess.run(args, capture_output=True, text=True, timeout=TIMEOUT)
     assert result.returncode == status and (status or not result.stderr), result.stderr
     return result.stdout.splitlines()

@@ -8,6 +8,7 @@ import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
@@ -186,6 +187,43 @@ def test_uvicorn(server):
     server.await_listed(1)
     with ThreadPoolExecutor() as pool:
         assert len(set(pool.map(lambda _: fetch(server.address, "POST", "/orders/%C3%A9")[1]["epoch"], range(8)))) == 8
+    server.stop()
+
+
+@pytest.mark.parametrize(
+    ("command", "path"),
+    [
+        ("gunicorn --bind 127.0.0.1:PORT app:application", "/"),
+        ("uvicorn --port PORT app:app", "/blocking"),
+        ("uvicorn --port PORT app:app", "/awaiting"),
+    ],
+)
+def test_error_that_passes_a_leave_in_a_handler_is_no_failure(server, api, command, path):
+    Path("app.py").write_text("""
+import fastapi, rollcall
+def work():
+    lease = rollcall.Client().register("a")
+    try:
+        1 / 0
+    finally:
+        lease.leave()
+def application(environ, start_response):
+    work()
+app = fastapi.FastAPI()
+app.get("/blocking")(work)
+@app.get("/awaiting")
+async def awaiting():
+    work()
+""")
+    server.start(command.replace("PORT", str(server.port)), outage=False)
+
+    def fails():
+        with contextlib.suppress(ConnectionError), contextlib.closing(HTTPConnection(server.address)) as connection:
+            connection.request("GET", path)
+            return connection.getresponse().status == 500
+
+    eventually(fails)
+    assert not api("leases/a")["certificate"].get("failed")
     server.stop()
 
 

@@ -6,7 +6,7 @@ import sys
 import textwrap
 
 import pytest
-from harness import TIMEOUT, Exchange, eventually, python
+from harness import PYTHON, TIMEOUT, Exchange, eventually, python
 
 SINCE_3_12 = pytest.mark.skipif(sys.version_info < (3, 12), reason="needs sys.monitoring")
 CAUGHT = "try: sys.exit(3)\nexcept SystemExit"
@@ -20,7 +20,8 @@ def spawn(tmp_path):
     def start(source):
         prelude = "import asyncio, os, rollcall, signal, sys, time\nclient = rollcall.Client()\n"
         (tmp_path / "program.py").write_text(prelude + textwrap.dedent(source))
-        started.append(subprocess.Popen([sys.executable, "-u", tmp_path / "program.py"], stdout=subprocess.PIPE))
+        args = [*PYTHON, "-Wignore::ResourceWarning", tmp_path / "program.py"]
+        started.append(subprocess.Popen(args, stdout=subprocess.PIPE))
         assert started[-1].stdout.readline()
         return started[-1]
 

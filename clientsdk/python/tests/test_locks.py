@@ -275,7 +275,7 @@ def test_exception_is_a_death_only_if_reported(client, api, report):
 
 @pytest.mark.parametrize("report", [None, True])
 def test_per_request_lock_is_marked_and_reports_only_if_asked(client, api, monkeypatch, report):
-    monkeypatch.setattr("socket.gethostname", lambda: "orders-api-eu-7d9f8c6b5d-x2x4z.example.com")
+    monkeypatch.setattr(_contender, "host_name", lambda: "orders-api-eu-7d9f8c6b5d-x2x4z.example.com")
     monkeypatch.setattr(_contender, "_id_source", _contender._id_source.__wrapped__)  # without its cache
     with pytest.raises(KeyError), client.lock("k" * 90, per_request=True, report_errors=report) as lock:
         raise KeyError

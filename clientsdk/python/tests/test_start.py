@@ -1,5 +1,7 @@
 """Registration in the background, and changes of meta."""
 
+import socket
+
 import pytest
 from harness import TIMEOUT, Exchange, eventually
 
@@ -37,14 +39,14 @@ def test_accepted_meta_survives_an_expiry(client, proxy, proxied, skip_time):
     lease = proxied.register("a", meta={"old": "1"})
     epoch = lease.epoch
     lease.update(meta={"v": "2"})
-    assert client.alive()[0].meta == {"v": "2"}
+    assert client.alive()[0].meta == {"v": "2", "rollcall_host": socket.gethostname()}
     with pytest.raises(RollcallError):
         lease.update(meta={"v": "x" * 20_000})
     proxy.faults["PATCH"] = Exchange.drop
     proxy.once("heartbeat", lambda exchange: exchange.respond(404, {"code": "lease_not_found"}))
     skip_time(40)
     eventually(lambda: lease.epoch > epoch)
-    assert client.alive()[0].meta == {"v": "2"}
+    assert client.alive()[0].meta == {"v": "2", "rollcall_host": socket.gethostname()}
 
 
 def test_update_in_an_outage_is_sent_later(client, proxy, proxied, skip_time):

@@ -1,11 +1,13 @@
 import asyncio
 import base64
+import dataclasses
 import hashlib
 
 import pytest
 from harness import TIMEOUT, Exchange, eventually, python
 
 import rollcall
+from rollcall._records import ready_address
 
 
 @pytest.fixture(autouse=True)
@@ -32,15 +34,18 @@ def test_view_follows_its_filters(client):
 
 
 def test_addresses_are_those_that_take_requests(client, api):
-    for id, address in {"a": "web.internal", "b": "fd00::1", "c": "[fd00::2]:9", "d": "0.0.0.0"}.items():
+    for id, address in {"a": "web.internal", "b": "fd00::1", "c": "[fd00::2]:9"}.items():
         api(f"leases/{id}", "PUT", body={"address": address, "port": 80})
     client.register("no-port", address="web.internal")
     client.register("draining", address="web.internal:81").drain()
     prefix = base64.b32encode(hashlib.sha256(b"visitor").digest()[:15]).decode().lower()
     api(f"leases/{prefix}.tab", "PUT", body={"owner": "visitor", "address": "chosen.example", "port": 80})
     view = client.view()
-    assert view.wait(TIMEOUT) and len(view.instances) == 7
+    assert view.wait(TIMEOUT) and len(view.instances) == 6
     assert view.addresses == ["web.internal:80", "[fd00::1]:80", "[fd00::2]:80"]
+
+    # A node fills in such a host for a registration from its own machine.
+    assert ready_address(dataclasses.replace(view.instances[0], address="0.0.0.0")) is None
 
 
 def test_id_that_only_resembles_a_tickets_has_an_address(client, api):

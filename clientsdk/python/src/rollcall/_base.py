@@ -20,6 +20,7 @@ from ._engine import Owners, T
 from ._errors import RollcallError
 from ._feeds import Feed, Inbox
 from ._keeper import Keeper
+from ._pickling import Settings
 from ._reasons import note_program
 from ._records import Instance, ready_address
 from ._trust import Credentials, Path
@@ -96,7 +97,7 @@ class BaseClient(_Named):
         refuse_secrets(",".join(nodes))  # all at once, because a comma may have split a password
 
         namespace = namespace or os.getenv("ROLLCALL_NS") or "default"
-        self._core = Cluster(nodes, credentials, namespace, timeout, low_traffic=low_traffic)
+        self._core = Cluster(Settings(nodes, credentials, namespace, timeout, low_traffic))
         note_program(sys._getframe(1))
 
 

@@ -2,7 +2,6 @@
 
 import base64
 import os
-import socket
 import uuid
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timezone
@@ -11,6 +10,7 @@ from typing import Any, Literal, NamedTuple
 from ._cluster import Cluster, Request, escape, given, millis
 from ._engine import now
 from ._errors import LockedError, RollcallError, log
+from ._host import HOST_KEY, host_name
 from ._lanes import Kind
 from ._lockname import lock_key
 from ._reasons import Reason, describe, failure_query
@@ -106,6 +106,7 @@ async def ping(
     """Report that a job has run, or why it has `failed`. Options that are left out keep their values."""
     query = _durations(ttl=ttl, grace=grace) | {"schedule": schedule, "tz": tz, "service": service}
     query["await_retry"] = "true" if await_retry else None
+    query[f"meta.{HOST_KEY}"] = host_name() or None
     await cluster.call(Request("POST", f"leases/{escape(id)}/ping", "id", query | failure_query(failed)))
 
 
@@ -207,6 +208,6 @@ class Job:
     async def _report(
         self, body: dict[str, Any], failure: str | None, timeout: float | None = None, kind: Kind = Kind.CALL
     ) -> None:
-        query, body = self._query | failure_query(failure), given(body) | {"host": socket.gethostname()}
+        query, body = self._query | failure_query(failure), given(body) | {"host": host_name()}
         request = Request("POST", f"jobs/{escape(self._job)}/runs", "id", query, body, kind=kind)
         await self.cluster.call(request, timeout)

@@ -9,6 +9,8 @@ import os
 import re
 import shlex
 import ssl
+import sys
+import uuid
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -21,9 +23,10 @@ from ._errors import RollcallError, UnavailableError, log
 from ._http import Response, TooLargeError
 from ._lanes import Kind, Slot
 from ._lockname import id_prefix
+from ._pickling import Settings, pack, unpack
 from ._progress import Progress
 from ._tries import Tries
-from ._trust import Credentials, Token
+from ._trust import Token
 
 TRY_TIMEOUT = 6.0  # the longest that a silent node delays the next try; a node waits up to 5 s for a leader
 # Under overload, each request leaves the queue just before its deadline. If it ended there, none would be served.
@@ -113,18 +116,23 @@ def millis(seconds: float | None) -> int | None:
 
 
 class Cluster:
-    def __init__(
-        self, addresses: list[str], credentials: Credentials, namespace: str, timeout: float, *, low_traffic: bool
-    ) -> None:
-        self.endpoints = [Endpoint(text, credentials, keep_alive=low_traffic) for text in addresses]
-        self.low_traffic = low_traffic
-        self.credentials, self.namespace, self.timeout = credentials, namespace, timeout
+    def __init__(self, settings: Settings) -> None:
+        addresses, self.credentials, self.namespace, self.timeout, self.low_traffic = settings
+        self.endpoints = [Endpoint(text, self.credentials, keep_alive=self.low_traffic) for text in addresses]
+        self._settings = settings
+        self._identity = uuid.uuid4().hex  # by which another process recognizes the copies of this client
         self.closed = False
         self.changed = Notifier()  # when the client or one of its streams is closed
         self._position = jitter.randrange(len(addresses))  # spreads clients over the nodes
         self._warned: dict[str, float] = {}
         self._reads: set[Progress] = set()  # of the current requests with `until_silent`
         self._sending = Counter[int]()  # the current requests by process, since a forked child has none of its parent's
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return unpack, (Cluster, pack(self._identity, self._settings, pickler=sys._getframe().f_back))
+
+    def __deepcopy__(self, memo: object) -> "Cluster":
+        return Cluster(self._settings)
 
     def check_open(self) -> None:
         if self.closed:

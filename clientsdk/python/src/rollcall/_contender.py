@@ -6,16 +6,16 @@ import math
 import os
 import random
 import re
-import socket
 from collections.abc import Mapping
 from typing import Any
 
 from ._cluster import Cluster, Request, check_seconds
 from ._engine import first, jitter, now
 from ._errors import LeaseLostError, LockedError, LockLostError, RollcallError, UnhealthyError, log
+from ._host import host_name
 from ._keeper import LEAVE_WAIT, Health, Keeper, keepers
 from ._lockname import lock_key
-from ._reasons import Reason
+from ._reasons import Crash, Reason
 from ._stops import failure_of, is_interruption
 from ._waiters import waiters_of
 
@@ -28,8 +28,8 @@ _holders: dict[str, set["Contender"]] = {}  # those that are still renewed, by t
 
 @functools.lru_cache(maxsize=1)
 def _id_source(pid: int) -> tuple[str, random.Random]:
-    """Ask the system once per process. Each system call gives up the GIL, and a busy engine keeps it for 5 ms."""
-    return re.sub(r"\..*|[^A-Za-z0-9_-]", "", socket.gethostname()), random.Random()
+    """Seed once per process. Each system call gives up the GIL, and a busy engine keeps it for 5 ms."""
+    return re.sub(r"\..*|[^A-Za-z0-9_-]", "", host_name()), random.Random()
 
 
 class Contender(Keeper):
@@ -45,6 +45,7 @@ class Contender(Keeper):
     """
 
     background_share = 0
+    names_host = False  # its id does
 
     def __init__(
         self,
@@ -228,7 +229,12 @@ class Contender(Keeper):
             self.task.cancel()
 
     async def leave(self, failed: Reason | None = None) -> None:
-        await self._hand_on(failed, interrupted=False)
+        await self._hand_on(self.own_failure(failed), interrupted=False)
+
+    def own_failure(self, failure: Reason | None) -> Reason | None:
+        if isinstance(failure, Crash) and not self._report_errors:
+            return None
+        return super().own_failure(failure)
 
     def rest_of_hold(self) -> float:
         return 0 if self.over() else max(self._acquired + self._min_hold - now(), 0)

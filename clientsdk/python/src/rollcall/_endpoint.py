@@ -94,8 +94,9 @@ class Endpoint:
     def reset(self) -> None:
         """Close the idle connections, and move on to the next address of the name."""
         self._turn += 1
-        while self.idle:
-            self.idle.pop().connection.sock.close()
+        with contextlib.suppress(IndexError):  # at exit, two threads may take from the list
+            while self.idle:
+                self.idle.pop().connection.sock.close()
 
     async def request(
         self,

@@ -5,7 +5,7 @@ import contextlib
 import math
 from collections import deque
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, NoReturn
 
 from ._calls import listed
 from ._cluster import Cluster, Reply, Request, escape
@@ -13,6 +13,7 @@ from ._engine import Coro, engine, first, now
 from ._errors import RollcallError, UnavailableError, log
 from ._keeper import Keeper
 from ._pages import PageSize
+from ._pickling import refuse
 from ._reasons import Reason, fit_reason
 from ._settler import Nack
 
@@ -44,6 +45,11 @@ class Feed:
         self.items: deque[dict[str, Any]] = deque()
         self._closed = False
         self._fetching: asyncio.Future[None] | None = None
+
+    def __reduce__(self) -> NoReturn:
+        refuse(
+            "a stream or a message", "read and acknowledge in this process, and pass the event or the message's body"
+        )
 
     def ended(self) -> bool:
         return self._closed or self.cluster.closed

@@ -12,11 +12,12 @@ import threading
 import uuid
 import weakref
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from ._backlog import Send, deliver
 from ._caller import Caller
 from ._calls import listed
+from ._cleanup import occasion
 from ._cluster import LAST_RESPONSE_WAIT, TRY_TIMEOUT, Cluster, Reply, Request, check_seconds, escape, given, millis
 from ._endpoint import parse_ip
 from ._engine import Notifier, Owners, engine, finish_forks, first, jitter, joined, now, run
@@ -30,9 +31,11 @@ from ._exits import (
     in_multiprocessing_child,
     watch_system_exit,
 )
+from ._host import HOST_KEY, host_name, with_host
 from ._intake import intake_of
 from ._lanes import MAX_ACTIVE, Kind
-from ._reasons import Reason, describe, failure_query, fit_reason
+from ._pickling import refuse
+from ._reasons import Crash, Reason, describe, failure_query, fit_reason
 from ._servers import at_celery_exit, celery_stopping, find_server, require_background, uwsgi_lacks
 from ._settler import Settler
 from ._stops import failure_of, is_stop
@@ -65,6 +68,12 @@ def split_address(address: str) -> dict[str, Any]:
     return {"address": None if ip and ip.is_unspecified else host or None, "port": int(match[3])}
 
 
+def _announced(own_address: str) -> str:
+    """Other machines cannot dial a loopback address, so leave the host to the node in that case."""
+    ip = parse_ip(own_address.removeprefix("::ffff:"))
+    return "0.0.0.0" if ip and ip.is_loopback else own_address
+
+
 class Keeper:
     """Register a lease, and renew it in the background until it is left.
 
@@ -78,6 +87,7 @@ class Keeper:
     # Only the engine calls the coroutines and changes the fields. Any thread may read them.
 
     blocks = True  # the caller waits for the first registration
+    names_host = True  # in its meta, unless it has an owner or a parent
     background_share = 1 / 30  # of the TTL: a node may delay a renewal by this much, so it is sent that much earlier
 
     def __init__(
@@ -113,7 +123,8 @@ class Keeper:
         self.ttl: float = ttl or DEFAULT_TTL
         self.epoch, self.drain_wait = 0, drain_wait
         self.body: dict[str, Any] = {"service": service, "ttl_ms": millis(ttl), "owner": owner}
-        self.body |= {"meta": dict(meta or {}), "tags": listed(tags), **split_address(address)}
+        self._host = host_name() if self.names_host and not owner and not parent else ""
+        self.body |= {"meta": with_host(meta or {}, self._host), "tags": listed(tags), **split_address(address)}
         self._parent_epoch = parent.epoch if parent else 0
         self.caller = Caller()
         self.caller_loop: asyncio.AbstractEventLoop | None = None  # runs a health check that is a coroutine
@@ -140,6 +151,10 @@ class Keeper:
         self._new_meta: dict[str, str] | None = None  # moves into `body` once the cluster has accepted it
         self._updating = asyncio.Lock()
         self._retrying = False  # the last renewal has not extended the lease
+        self._occasion = occasion()  # on which the caller has asked for the lease
+
+    def __reduce__(self) -> NoReturn:
+        refuse("a lease or lock", "pass the client and call register() or lock() there, or pass the id and the epoch")
 
     @property
     def path(self) -> str:
@@ -313,7 +328,7 @@ class Keeper:
             try:
                 body = given(self.body | {"continues": continues})
                 if body.get("port") and "address" not in body:
-                    body["address"] = await self.cluster.own_address()
+                    body["address"] = _announced(await self.cluster.own_address())
                 self._key = key
                 request = Request("PUT", path, "epoch", {}, body, headers, hedge=min(self.ttl / 3, 1))
                 request.yields, request.before_try = not self.margin, self._before_registration
@@ -467,14 +482,15 @@ class Keeper:
                 raise
 
     async def update(self, *, meta: Mapping[str, str]) -> None:
-        """Replace the lease's meta, also for later registrations.
+        """Replace the lease's meta, also for later registrations. `rollcall_host` stays unless you give it.
 
         If the lease is not registered at present, or after UnavailableError, the change is sent in the background.
         """
         self.check()
         if not all(isinstance(text, str) for pair in meta.items() for text in pair):
             raise TypeError("the keys and values of meta must be strings")
-        self._new_meta = dict(meta)
+
+        self._new_meta = with_host(meta, self.body["meta"].get(HOST_KEY, self._host))
         await self._send_meta(self._new_meta)
 
     async def _send_meta(self, meta: dict[str, str]) -> None:
@@ -505,11 +521,13 @@ class Keeper:
             self.cluster.warn("the meta of a lease is not updated", f"{self.id}: {error}")
 
     async def leave(self, failed: Reason | None = None) -> None:
-        """End the lease, as a failure if `failed` gives a reason. After 2 s that continues in the background.
+        await self.end(self.own_failure(failed), LEAVE_WAIT)
 
-        Before that, it waits for the acks in the background, up to the client's `timeout`.
-        """
-        await self.end(failed, LEAVE_WAIT)
+    def own_failure(self, failure: Reason | None) -> Reason | None:
+        """Drop a crash that began before the lease: cleanup code that takes a lease has not failed."""
+        if isinstance(failure, Crash) and failure.occasion is not None and failure.occasion is self._occasion:
+            return None
+        return failure
 
     async def exit(self, raised: BaseException | None) -> None:
         """End the `with` block."""
@@ -517,7 +535,7 @@ class Keeper:
 
     async def close(self, failure: Reason | None) -> None:
         """React to the end of the client or the interpreter."""
-        await self.end(failure, LEAVE_WAIT)
+        await self.end(self.own_failure(failure), LEAVE_WAIT)
 
     async def abandon(self) -> None:
         """End a lease that the caller never got."""
@@ -526,6 +544,7 @@ class Keeper:
 
     async def end(self, failure: Reason | None, timeout: float, delay: float = 0) -> None:
         self.caller = Caller()  # frees the frame of the block
+        self._occasion = None
         if self.task and not self.inherited():
             reason = None if failure is None else fit_reason(failure)  # the retries must not keep a traceback alive
             self.leaving = self.leaving or engine().spawn(self._release(self.task, reason, delay))
@@ -615,7 +634,6 @@ class BackgroundKeeper(Keeper):
 
 
 async def close(cluster: Cluster, failed: Reason | None = None) -> None:
-    """Leave all leases, and end all waits and streams. A held lock is lost, but only its holder releases it."""
     await joined(engine().spawn(_close(cluster, failed)))  # a cancelled caller must not stop the releases
 
 

@@ -25,12 +25,23 @@ _INSTALLED = re.compile(r"[/\\](site|dist)-packages[/\\]")
 # How much a frame helps the user to find a failure.
 _INTERNAL, _LIBRARY, _WITHOUT_FILE, _PROGRAM = range(4)
 
-_programs: set[str] = set()  # the packages that have made a client
+programs: set[str] = set()  # the packages that have made a client
+
+
+class Crash(str):
+    """A reason that the client has found by itself."""
+
+    occasion: object  # see `_cleanup.occasion`
+
+    def __new__(cls, reason: str, occasion: object) -> "Crash":
+        crash = super().__new__(cls, reason)
+        crash.occasion = occasion
+        return crash
 
 
 def note_program(frame: FrameType) -> None:
     """Count the package of this frame as the user's own, even if it is installed among the libraries."""
-    _programs.add(_package_of(frame))
+    programs.add(_package_of(frame))
 
 
 def describe(error: BaseException) -> str:
@@ -97,7 +108,7 @@ def _helpfulness(frame: FrameType) -> int:
     if package == __package__:
         return _INTERNAL
     if _INSTALLED.search(file):
-        return _PROGRAM if package in _programs else _LIBRARY
+        return _PROGRAM if package in programs else _LIBRARY
     if file.startswith(_STANDARD_LIBRARY):
         return _INTERNAL
     return _WITHOUT_FILE if file.startswith("<") else _PROGRAM

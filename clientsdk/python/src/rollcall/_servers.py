@@ -1,9 +1,11 @@
-"""Application servers that fork or end their processes without Python's hooks, and how they show a shutdown."""
+"""Application servers that fork or end their processes without Python's hooks, and how they show their state."""
 
 import os
 import signal
 import sys
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Iterable
+from types import FrameType
 from typing import Any
 
 from ._exits import HOOKS, main_stack
@@ -14,6 +16,36 @@ _STOPPING: dict[str, Callable[[Any], object]] = {
     "gunicorn.workers.base": lambda worker: not getattr(worker, "alive", True),
     "uvicorn.server": lambda server: getattr(server, "should_exit", False),
 }
+
+# The modules and functions that call the handlers of servers other than WSGI and ASGI, and survive their exceptions.
+_CALLS_HANDLERS = {
+    ("aiohttp.web_protocol", "_handle_request"),
+    ("asgiref.sync", "thread_handler"),
+    ("celery.app.trace", "trace_task"),
+    ("django.core.handlers.exception", "inner"),
+    ("grpc._server", "_stream_response_in_pool"),
+    ("grpc._server", "_unary_response_in_pool"),
+    ("socketserver", "finish_request"),
+    ("tornado.web", "_execute"),
+}
+
+
+def serves_request(stack: Iterable[FrameType]) -> bool:
+    """Report whether this stack of the current thread is inside the handler of a request or task."""
+    if threading.current_thread().name == "AnyIO worker thread" and "starlette" in sys.modules:  # a blocking handler
+        return True
+    return any(map(_calls_handler, stack))
+
+
+def _calls_handler(frame: FrameType) -> bool:
+    code = frame.f_code
+    parameters = code.co_varnames[: code.co_argcount]
+    if "start_response" in parameters:  # WSGI
+        return True
+    if parameters[-3:] == ("scope", "receive", "send"):  # ASGI, which also runs the lifespan of the application
+        scope = frame.f_locals.get("scope")
+        return isinstance(scope, dict) and scope.get("type") in ("http", "websocket")
+    return (frame.f_globals.get("__name__"), code.co_name) in _CALLS_HANDLERS
 
 
 def _uwsgi(name: str) -> int | None:

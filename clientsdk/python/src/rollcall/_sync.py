@@ -8,6 +8,7 @@ from typing import Any, Concatenate, TypeVar
 from . import _calls, _raw, _sigterm
 from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, BaseView, P, documented, method, owners_of
 from ._caller import Caller
+from ._cleanup import cleanup, or_crash
 from ._contender import Contender
 from ._engine import Coro, Submission, T, engine, run
 from ._feeds import Feed, Inbox, Watch
@@ -111,7 +112,15 @@ class Lease(_Holder):
 
     drain = _blocking(Keeper.drain, urgent=True)
     update = _blocking(Keeper.update)
-    leave = _blocking(Keeper.leave, urgent=True)
+
+    @cleanup
+    def leave(self, failed: Reason | None = None) -> None:
+        """End the lease, as a failure if `failed` gives a reason, or if an error is propagating, as through `finally`.
+
+        It waits for the acks in the background, up to the client's `timeout`. After 2 s more, the release continues
+        in the background.
+        """
+        run(self._core.leave(or_crash(failed)), urgent=True, owners=self._core.owners)
 
     def messages(self, *, background_acks: bool = True, ordered: bool = True) -> Stream[Message]:
         """Iterate over the unacknowledged messages, until the lease is left. A loss raises LeaseLostError.
@@ -127,10 +136,14 @@ class Lease(_Holder):
 class Lock(_Holder, BaseLock):
     """An acquired lock. The end of its `with` block releases it, and raises LockLostError after a loss."""
 
+    @cleanup
     def release(self, failed: Reason | None = None) -> None:
-        """Hand the lock on, as a failure if `failed` gives a reason. Call this only when the work has stopped."""
+        """Hand the lock on. Call this only when the work has stopped.
+
+        It has failed if `failed` gives a reason, or with `report_errors` if an error is propagating.
+        """
         with self._ending():
-            run(self._core.leave(failed), urgent=True, owners=self._core.owners)
+            run(self._core.leave(or_crash(failed)), urgent=True, owners=self._core.owners)
 
 
 def _events(watch: Watch) -> Stream[Event]:
@@ -138,7 +151,7 @@ def _events(watch: Watch) -> Stream[Event]:
 
 
 class Client(BaseClient):
-    """A client of a cluster, which threads and forked processes may share. Durations are seconds."""
+    """A client of a cluster, which threads may share and child processes may receive. Durations are seconds."""
 
     register = method(Keeper, Lease._start)
     start = method(BackgroundKeeper, Lease._start)
@@ -152,7 +165,14 @@ class Client(BaseClient):
     send = _blocking(_calls.send)
     ping = _blocking(_calls.ping)
     request = _blocking(_raw.request)
-    close = _blocking(close, urgent=True)
+
+    @cleanup
+    def close(self, failed: Reason | None = None) -> None:
+        """Leave all leases as `Lease.leave` does, and end all waits and streams.
+
+        A held lock is lost, but only its holder releases it.
+        """
+        run(close(self._core, or_crash(failed)), urgent=True, owners=(self._core,))
 
     def __enter__(self) -> "Client":
         return self

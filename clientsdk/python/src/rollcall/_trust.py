@@ -1,9 +1,11 @@
 """Tokens, and the certificate authorities that they pin."""
 
 import base64
+import copy
 import functools
 import hashlib
 import json
+import math
 import os
 import re
 import ssl
@@ -85,6 +87,25 @@ class Credentials:
                 self._unreadable = True
             self._read_at = now()
         return self.token
+
+    def without_token(self) -> "Credentials":
+        rest = copy.copy(self)
+        rest.token = Token("")
+        return rest
+
+    def restore_token(self) -> None:
+        """Undo `without_token` in another process."""
+        if self.token_file:
+            self._read(self.token_file, "")
+        else:
+            self.token = parse_token(os.getenv("ROLLCALL_TOKEN", ""))
+
+        if not self.token.text:
+            raise ValueError("a pickled client does not hold its token: set ROLLCALL_TOKEN in this process too")
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        vars(self).update(state)
+        self._read_at = -math.inf  # the clock of another machine means nothing here
 
     def _read(self, token_file: Path, cacert: Path) -> None:
         if token_file:

@@ -4,13 +4,14 @@ import asyncio
 import math
 import os
 from collections.abc import Iterable, Mapping
-from typing import Literal
+from typing import Literal, NoReturn
 
 from ._calls import listed
 from ._cluster import MAX_STALENESS_MS, Cluster, Request
 from ._engine import Notifier, Submission, engine, first, jitter, now, refuse_greenlets, run
 from ._errors import RollcallError
 from ._feeds import POLL_WAIT
+from ._pickling import refuse
 from ._records import Instance, event_of, ready_address
 from ._servers import require_background
 
@@ -50,6 +51,9 @@ class Follower:
         self._changed = Notifier()
         self._running_in = self._readable_in = os.getpid()
         Submission(self._run()).start()
+
+    def __reduce__(self) -> NoReturn:
+        refuse("a view", "pass the client and call view() there, or pass the view's instances or addresses")
 
     def ended(self) -> bool:
         return self.closed or self._cluster.closed

@@ -11,6 +11,7 @@ from typing import Any, Concatenate, Generic, TypeVar
 from . import _calls, _raw, _sigterm
 from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, BaseView, P, documented, method, owners_of
 from ._caller import Caller
+from ._cleanup import cleanup, or_crash
 from ._contender import Contender
 from ._engine import Coro, T, run_async
 from ._feeds import Feed, Inbox, Watch
@@ -183,7 +184,15 @@ class Lease(_Holder):
 
     drain = _awaiting(Keeper.drain, urgent=True)
     update = _awaiting(Keeper.update)
-    leave = _awaiting(Keeper.leave, urgent=True)
+
+    @cleanup
+    async def leave(self, failed: Reason | None = None) -> None:
+        """End the lease, as a failure if `failed` gives a reason, or if an error is propagating, as through `finally`.
+
+        It waits for the acks in the background, up to the client's `timeout`. After 2 s more, the release continues
+        in the background.
+        """
+        await run_async(self._core.leave(or_crash(failed)), urgent=True, owners=self._core.owners)
 
     def messages(self, *, background_acks: bool = True, ordered: bool = True) -> Stream[Message]:
         """Iterate over the unacknowledged messages, until the lease is left. A loss raises LeaseLostError.
@@ -199,10 +208,14 @@ class Lease(_Holder):
 class Lock(_Holder, BaseLock):
     """An acquired lock. The end of its `async with` block releases it, and raises LockLostError after a loss."""
 
+    @cleanup
     async def release(self, failed: Reason | None = None) -> None:
-        """Hand the lock on, as a failure if `failed` gives a reason. Call this only when the work has stopped."""
+        """Hand the lock on. Call this only when the work has stopped.
+
+        It has failed if `failed` gives a reason, or with `report_errors` if an error is propagating.
+        """
         with self._ending():
-            await run_async(self._core.leave(failed), urgent=True, owners=self._core.owners)
+            await run_async(self._core.leave(or_crash(failed)), urgent=True, owners=self._core.owners)
 
 
 def _events(watch: Watch) -> Stream[Event]:
@@ -224,7 +237,14 @@ class Client(BaseClient):
     send = _awaiting(_calls.send)
     ping = _awaiting(_calls.ping)
     request = _awaiting(_raw.request)
-    close = _awaiting(close, urgent=True)
+
+    @cleanup
+    async def close(self, failed: Reason | None = None) -> None:
+        """Leave all leases as `Lease.leave` does, and end all waits and streams.
+
+        A held lock is lost, but only its holder releases it.
+        """
+        await run_async(close(self._core, or_crash(failed)), urgent=True, owners=(self._core,))
 
     async def __aenter__(self) -> "Client":
         return self
