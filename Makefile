@@ -243,6 +243,15 @@ test-js: build $(JS_DIR)/node_modules ## lint and pack the JavaScript client, an
 test-python: build ## lint the Python client, and test its wheel against real nodes on Python 3.10, and with FULL=1 on 3.14; needs micromamba (or PYTHONS=) and openssl
 	TMPDIR=$(SCRATCH) clientsdk/python/check.sh $(PYTHONS)
 
+# First what depends on the version of Python, and then one pass over each feature.
+PYTHON_SHORT := test_cleanup.py test_pickling.py test_exits.py test_processes.py test_reasons.py test_aio.py test_security.py \
+	test_parsers.py test_hosts.py test_views.py test_package.py::test_readme
+
+.PHONY: test-python-short
+test-python-short: build ## a short form of the Python client's tests, with the interpreter PYTHON (python3); needs pytest and openssl
+	cd clientsdk/python && TMPDIR=$(SCRATCH) PYTHONPATH=$$PWD/src PYTHONDONTWRITEBYTECODE= \
+		$(if $(findstring /,$(PYTHON)),'$(abspath $(PYTHON))',$(or $(PYTHON),python3)) -m pytest --quiet $(PYTHON_SHORT:%=tests/%) $(TESTFLAGS)
+
 .PHONY: test-python-servers
 test-python-servers: build ## the recipes of the Python client; needs Debian's celery, gunicorn, uwsgi-plugin-python3 and python3-{fastapi,pytest,uvicorn}
 	cd clientsdk/python && TMPDIR=$(SCRATCH) PYTHONPATH=$$PWD/src /usr/bin/python3 -m pytest --quiet tests/servers.py $(TESTFLAGS)
