@@ -8,6 +8,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net"
+	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -22,6 +23,9 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/sdk/call"
+	"github.com/rollcall/rollcall/internal/sdk/private"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // Commands returns the top-level commands of this package.
@@ -271,6 +275,12 @@ func (c *changeCommand) leave(cmd *cobra.Command, r *command.Client, args []stri
 	return c.endLease(cmd, r, args[0], query, lockNote)
 }
 
+// pingWithoutHost pings a job for an operator, on whose machine the job does not run.
+func pingWithoutHost(ctx context.Context, r *command.Client, id string) (*wire.Lease, error) {
+	k := transport.Call{Method: http.MethodPost, Path: call.LeasePath(id) + "/ping", Repeat: true}
+	return call.JSON[wire.Lease](ctx, private.Of(r.Client), k, nil, call.Options{})
+}
+
 // epochToLeave returns the epoch of a live lease. It refuses the holder of a lock, whose release
 // would let the next one start while it still runs. A pinged job that has died is pinged first,
 // since only a live lease can leave.
@@ -280,7 +290,7 @@ func (c *changeCommand) epochToLeave(ctx context.Context, r *command.Client, id 
 		return 0, exit.Usagef("the job %s would outlast its lease: use rollcall jobs retire %s%s", id, command.ShellWord(id), command.NSFlag(job.NS))
 	}
 	if l != nil && !c.failed && isDeadJob(l.Certificate) {
-		if l, err = r.Ping(ctx, id, clientsdk.PingOptions{}); err != nil {
+		if l, err = pingWithoutHost(ctx, r, id); err != nil {
 			return 0, fmt.Errorf("retire %s: %w", id, err)
 		}
 		return l.Epoch, nil
