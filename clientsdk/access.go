@@ -49,7 +49,7 @@ func (c *Client) RevokeTicketKey(ctx context.Context, id string) (revoked wire.T
 	return revoked, err
 }
 
-// Ban ends an owner's sessions and leases, or only those in ban.Room. It refuses the owner's earlier
+// Ban ends the sessions and leases of an owner's tickets, or only those in ban.Room. It refuses earlier
 // tickets, and new ones until ban.Until. It needs the role gateway, operator or admin.
 func (c *Client) Ban(ctx context.Context, ban wire.Ban) (*wire.Ban, error) {
 	return callJSON[wire.Ban](ctx, c, transport.Call{Method: http.MethodPost, Path: wire.PathBans, Repeat: true, QuotaIsFinal: true}, ban)

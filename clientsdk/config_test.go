@@ -4,19 +4,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
-
-// atomicCount is a counter for several goroutines.
-type atomicCount struct{ n atomic.Int64 }
-
-func (c *atomicCount) add()       { c.n.Add(1) }
-func (c *atomicCount) get() int64 { return c.n.Load() }
 
 func TestConfigFromEnv(t *testing.T) {
 	t.Setenv(EnvAddr, " http://a:7700, b:7700,,https://c/rollcall/ ")

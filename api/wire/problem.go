@@ -123,8 +123,8 @@ func NewProblem(code Code, detail string) *Problem {
 
 // Is reports whether target is the problem's [Code]. The empty Code matches no problem.
 func (p *Problem) Is(target error) bool {
-	code, ok := target.(Code)
-	return ok && code != "" && p != nil && p.Code == code
+	code, _ := target.(Code)
+	return code != "" && p != nil && p.Code == code
 }
 
 func (p *Problem) Error() string {

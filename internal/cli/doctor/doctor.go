@@ -252,7 +252,8 @@ func queryEndpoint(ctx context.Context, addr string, r *command.Client) *endpoin
 	}
 	v.readHeader(header, started.Add(v.took/2))
 	_, _, v.unready = r.Call(ctx, command.Request{Path: "/readyz"})
-	if v.queryTasks(ctx, r); v.node == "" && errors.Is(v.tasksUnknown, wire.CodeTooStale) { // a running node always names itself
+	v.queryTasks(ctx, r)
+	if v.node == "" && errors.Is(v.tasksUnknown, wire.CodeTooStale) { // a running node always names itself
 		return &endpointReport{addr: addr, starting: v.tasksUnknown, staleness: wire.Unknown}
 	}
 	v.cluster, _, v.unseen = command.RequestJSON[wire.Cluster](ctx, r, command.Request{Path: wire.PathCluster})

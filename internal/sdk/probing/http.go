@@ -66,7 +66,10 @@ func publicURL(raw string) string {
 	if err != nil {
 		return "(invalid URL)"
 	}
-	u.User, u.RawQuery, u.Fragment = nil, "", ""
+
+	u.User = nil
+	u.RawQuery = ""
+	u.Fragment = ""
 	return u.String()
 }
 

@@ -27,7 +27,8 @@ func SplitList(s string) []string {
 // endpoints parses c.Endpoints. pinned says that the token pins a CA, so the nodes
 // themselves speak HTTPS.
 func (c CredentialsConfig) endpoints(pinned bool) ([]*url.URL, error) {
-	scheme, port, local := "http", DefaultPort, DefaultEndpoint
+	scheme, port := "http", DefaultPort
+	local := DefaultEndpoint
 	switch {
 	case pinned:
 		scheme, local = "https", strings.TrimPrefix(DefaultEndpoint, "http://")
