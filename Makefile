@@ -239,6 +239,10 @@ test-timing: build build-chat $(BROWSER_DIR)/node_modules ## the tests that boun
 test-js: build $(JS_DIR)/node_modules ## lint and pack the JavaScript client, and test the tarball against real nodes; needs Node.js 20
 	TMPDIR=$(SCRATCH) node $(JS_DIR)/test/run.js
 
+.PHONY: test-js-short
+test-js-short: build $(JS_DIR)/node_modules ## the JavaScript tests that depend most on the version of Node.js, with the node in PATH; no linter or compiler
+	TMPDIR=$(SCRATCH) node $(JS_DIR)/test/run.js --short
+
 .PHONY: test-python
 test-python: build ## lint the Python client, and test its wheel against real nodes on Python 3.10, and with FULL=1 on 3.14; needs micromamba (or PYTHONS=) and openssl
 	TMPDIR=$(SCRATCH) clientsdk/python/check.sh $(PYTHONS)

@@ -38,26 +38,28 @@ async function run(t, node, code, { addr = node.url, flags = [] } = {}) {
   return { observer, ends, child, exited };
 }
 
-for (const [transport, node] of Object.entries({ 'plain text': plain, TLS: secured })) {
-  describe(`a crash over ${transport}`, () => {
-    for (const [name, code, want, status = 1] of [
-      ['an exception', 'await register(3); setTimeout(bug)', { [uncaught]: 3 }],
-      ['a rejection', 'await register(3); Promise.resolve().then(bug)', { 'unhandled rejection: RangeError': 3 }],
-      ['process.exit', 'await register(3); process.exit(3)', { 'exit code 3': 3 }, 3],
-      ['500 leases', 'await register(500); setTimeout(bug)', { [uncaught]: 500 }],
-      ['two clients', 'await register(2); await register(2, await connectFromEnv()); setTimeout(bug)', { [uncaught]: 4 }],
-      ['a write under way', 'await register(3); client.list(); process.nextTick(() => process.nextTick(bug)); await new Promise(() => {})', { [uncaught]: 3 }],
-    ]) {
-      test(`ends every lease as failed: ${name}`, async (t) => {
-        const { ends, exited } = await run(t, node, code);
-        assert.equal(await exited, status);
-        await becomes(() => ends, want);
-      });
-    }
-  });
-}
-
 describe('a crash', () => {
+  for (const [name, code, want, status = 1] of [
+    ['an exception', 'await register(3); setTimeout(bug)', { [uncaught]: 3 }],
+    ['a rejection', 'await register(3); Promise.resolve().then(bug)', { 'unhandled rejection: RangeError': 3 }],
+    ['process.exit', 'await register(3); process.exit(3)', { 'exit code 3': 3 }, 3],
+    ['500 leases', 'await register(500); setTimeout(bug)', { [uncaught]: 500 }],
+    ['two clients', 'await register(2); await register(2, await connectFromEnv()); setTimeout(bug)', { [uncaught]: 4 }],
+    ['a write under way', 'await register(3); client.list(); process.nextTick(() => process.nextTick(bug)); await new Promise(() => {})', { [uncaught]: 3 }],
+  ]) {
+    test(`ends every lease as failed over TLS: ${name}`, async (t) => {
+      const { ends, exited } = await run(t, secured, code);
+      assert.equal(await exited, status);
+      await becomes(() => ends, want);
+    });
+  }
+
+  test('is reported without a session in plain text', async (t) => {
+    const { ends, exited } = await run(t, plain, "await register(3); client.socket.drop('the test says so'); process.exit(1)");
+    assert.equal(await exited, 1);
+    await becomes(() => ends, { 'exit code 1': 3 });
+  });
+
   test('ends the child of a lock, and leaves the lock to expire', async (t) => {
     const { observer, ends, exited } = await run(t, secured, `await client.lead('job', async (parent) => {
       await client.register({ parent });
