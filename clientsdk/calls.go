@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/hostname"
 	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
@@ -253,17 +254,22 @@ type PingOptions struct {
 //
 // A ping whose result is unknown is sent again, so a failure may be recorded twice.
 func (c *Client) Ping(ctx context.Context, id string, o PingOptions) (*wire.Lease, error) {
+	if c.checkUsable() == nil && c.mayNameHost() {
+		o.Meta = hostname.AddTo(o.Meta, wire.MaxMetaPairs)
+	}
 	return sendPing[wire.Lease](ctx, c, id, call.LeasePath(id)+"/ping", o, nil)
 }
 
 // ReportRun records the start or the end of a run. The end also counts as a ping. If run.Once is
-// set and another machine has claimed the run, IsTaken is true for the error. Set run.Host, so
-// that the silence of that machine covers the run.
+// set and another machine has claimed the run, IsTaken is true for the error. run.Host defaults to this machine.
 //
 // A report whose result is unknown is sent again, so a run without an ID may be recorded twice.
 func (c *Client) ReportRun(ctx context.Context, id string, o PingOptions, run wire.RunReport) (*wire.Job, error) {
 	if run.Once && run.FiredAt == 0 { // so that a late retry claims no later run
 		run.FiredAt = wire.Time(time.Now().UnixMilli())
+	}
+	if run.Host == "" && c.checkUsable() == nil && c.mayNameHost() {
+		run.Host = hostname.Name()
 	}
 	return sendPing[wire.Job](ctx, c, id, wire.PathJobs+"/"+url.PathEscape(id)+"/runs", o, run)
 }

@@ -5,7 +5,10 @@ import (
 	"github.com/rollcall/rollcall/internal/sdk/private"
 )
 
-type leaseShared = private.Field[holding.Lease]
+type (
+	registrationShared = private.Field[holding.Options]
+	leaseShared        = private.Field[holding.Lease]
+)
 
 // leaseInternals implements holding.Lease.
 type leaseInternals struct{ lease *Lease }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/hostname"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/sdk/bootclock"
 	"github.com/rollcall/rollcall/internal/sdk/call"
@@ -107,6 +108,8 @@ type Registration struct {
 	OnState   func(Status)     // after every change of state; also once when the first registration has failed three times, with the reason
 	OnLost    func(*LostError) // each time the cluster has ended the lease, even if the client registers it again
 	OnQuality func(Quality)    // when Quality.Level has changed
+
+	registrationShared
 }
 
 // expectedTTL returns the TTL that the grant will probably have.
@@ -236,7 +239,7 @@ type heldLease struct {
 // Register retries while the cluster is unreachable. It fails if ctx ends, or if a field, the token
 // or a node's certificate is refused. A failed call leaves no lease behind.
 func (c *Client) Register(ctx context.Context, reg Registration) (*Lease, error) {
-	l := c.newLease(ctx, reg)
+	l := c.newLease(ctx, reg, lockRequest{})
 	l.endIsReturned.Store(true)
 	l.start(ctx)
 
@@ -255,22 +258,28 @@ func (c *Client) Register(ctx context.Context, reg Registration) (*Lease, error)
 // Start is [Client.Register] in the background. If ctx ends before the first grant, or that is
 // refused, the lease ends and [Lease.Err] says why.
 func (c *Client) Start(ctx context.Context, reg Registration) *Lease {
-	l := c.newLease(ctx, reg)
+	l := c.newLease(ctx, reg, lockRequest{})
 	l.start(ctx)
 	return l
 }
 
 // newLease returns a lease that is not started yet. It takes only the values of ctx.
-func (c *Client) newLease(ctx context.Context, reg Registration) *Lease {
+func (c *Client) newLease(ctx context.Context, reg Registration, lock lockRequest) *Lease {
 	if c.checkUsable() == errNotMade {
 		c = newUnusable()
 	}
 	values := context.WithoutCancel(ctx)
 	ctx, cancel := c.untilClosed(values)
+
 	reg = reg.clone()
 	reg.Address, reg.Port = splitAddress(reg.Address, reg.Port)
+	if lock.name == "" { // a contender has the host in its id
+		reg = c.withHost(reg)
+	}
+
 	l := &Lease{
 		client: c,
+		lock:   lock,
 		choice: c.newChoice(wire.StatusChoice{Status: reg.OwnerStatus}),
 		ctx:    ctx,
 		cancel: cancel,
@@ -589,18 +598,8 @@ func (r *Registration) applyPatch(p wire.Patch) {
 	if p.Tags != nil {
 		r.Tags = slices.Clone(*p.Tags)
 	}
-	if p.Meta != nil {
-		r.Meta = maps.Clone(*p.Meta)
-	}
-	if p.MergeMeta != nil {
-		merged := map[string]string{}
-		maps.Copy(merged, r.Meta)
-		for key, value := range *p.MergeMeta {
-			if delete(merged, key); value != nil {
-				merged[key] = *value
-			}
-		}
-		r.Meta = merged
+	if p.Meta != nil || p.MergeMeta != nil {
+		r.Meta = patchedMeta(r.Meta, p)
 	}
 	if p.Address != nil {
 		r.Address = *p.Address
@@ -611,6 +610,37 @@ func (r *Registration) applyPatch(p wire.Patch) {
 	if p.Port != nil {
 		r.Port = *p.Port
 	}
+}
+
+// patchedMeta returns a new meta as the cluster has it after a patch. That keeps the host, unless
+// the patch names its key or leaves no space for it.
+func patchedMeta(before map[string]string, p wire.Patch) map[string]string {
+	meta := map[string]string{}
+	if p.Meta != nil {
+		maps.Copy(meta, *p.Meta)
+	} else {
+		maps.Copy(meta, before)
+	}
+
+	var changes map[string]*string
+	if p.MergeMeta != nil {
+		changes = *p.MergeMeta
+	}
+	for key, value := range changes {
+		if value == nil {
+			delete(meta, key)
+		} else {
+			meta[key] = *value
+		}
+	}
+
+	host, had := before[hostname.MetaKey]
+	_, has := meta[hostname.MetaKey]
+	_, changed := changes[hostname.MetaKey]
+	if had && !has && !changed && len(meta) < wire.MaxMetaPairs {
+		meta[hostname.MetaKey] = host
+	}
+	return meta
 }
 
 // currentRegistration returns a copy of the registration with all later changes.

@@ -22,8 +22,8 @@ import (
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
-// hostname tells people, in a contender's id, which machine it runs on.
-var hostname = sync.OnceValue(func() string {
+// contenderHost tells people, in a contender's id, which machine it runs on.
+var contenderHost = sync.OnceValue(func() string {
 	host, _ := os.Hostname()
 	return host
 })
@@ -39,7 +39,7 @@ func (c *Client) acquire(ctx, parent context.Context, r lockRequest) (*Lock, err
 	r.deadline, _ = ctx.Deadline()
 	err := cmp.Or(checkLockName(r.name), r.checkMargin(r.reg.TTL), r.checkHolds(), context.Cause(ctx))
 	for err == nil {
-		r.reg.ID = lockname.NewID(r.key, hostname(), r.perRequest)
+		r.reg.ID = lockname.NewID(r.key, contenderHost(), r.perRequest)
 		w := lockWaiter{lease: c.startContender(ctx, r)}
 		if err = w.wait(ctx); err == nil {
 			holder.Store(newLock(parent, w.lease))
@@ -62,8 +62,7 @@ func (c *Client) acquire(ctx, parent context.Context, r lockRequest) (*Lock, err
 
 // startContender starts the lease of a waiter. It outlives ctx, because the waiter leaves by itself.
 func (c *Client) startContender(ctx context.Context, r lockRequest) *Lease {
-	l := c.newLease(ctx, *r.reg)
-	l.lock = r
+	l := c.newLease(ctx, *r.reg, r)
 	l.endIsReturned.Store(true)
 	l.start(context.Background())
 	return l

@@ -188,7 +188,7 @@ func (s *serving) register(ctx context.Context) {
 		}
 	}
 
-	s.lease = s.client.newLease(ctx, reg)
+	s.lease = s.client.newLease(ctx, reg, lockRequest{})
 	s.lease.endIsReturned.Store(true)
 	s.lease.start(ctx)
 }
@@ -272,7 +272,8 @@ func (s *serving) leave(ctx context.Context, failure error) {
 // recordFailedStart registers a lease that gets no traffic, and ends it as failed. It does not take
 // the id from a predecessor that still runs.
 func (s *serving) recordFailedStart(ctx context.Context, reason string) error {
-	body := s.reg.toWire()
+	reg := s.client.withHost(s.reg)
+	body := reg.toWire()
 	body.Address, body.Port, body.LeaveOnCloseMS = "", 0, nil
 	body.Check = &wire.Check{Status: wire.CheckCritical, Output: publicReason(reason)}
 

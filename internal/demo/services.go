@@ -9,6 +9,8 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/internal/sdk/holding"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 )
 
 const (
@@ -77,6 +79,7 @@ func machines(version string) []program {
 
 // keepLease registers the lease of the run, with its children.
 func (r *clientRun) keepLease(reg clientsdk.Registration, children ...clientsdk.ChildRegistration) {
+	private.Set(&reg, holding.Options{NoHost: true}) // the programs stand for many machines
 	r.lease = r.sdk.Start(r.ctx, reg)
 	r.tasks.Go(r.publishDraining)
 	r.tasks.Go(func() {

@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/internal/lib/textfile"
+	"github.com/rollcall/rollcall/internal/sdk/holding"
 	"github.com/rollcall/rollcall/internal/sdk/private"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
@@ -148,7 +149,7 @@ func (m *machine) acquire(ctx context.Context) (*clientsdk.Lease, error) {
 func (m *machine) register(ctx context.Context) (*clientsdk.Lease, error) {
 	granted := make(chan struct{})
 	noteGrant := sync.OnceFunc(func() { close(granted) })
-	lease := m.config.Client.Start(context.WithoutCancel(ctx), clientsdk.Registration{
+	reg := clientsdk.Registration{
 		ID: m.id, Service: catalog.AgentService, TTL: m.config.TTL, Exclusive: true, Key: m.key(), Continues: m.epoch, Health: m.checkHealth,
 		Meta: m.meta.get(),
 		OnState: func(s clientsdk.Status) {
@@ -156,7 +157,10 @@ func (m *machine) register(ctx context.Context) (*clientsdk.Lease, error) {
 				noteGrant()
 			}
 		},
-	})
+	}
+	private.Set(&reg, holding.Options{NoHost: true}) // the meta has it if it differs from the name
+
+	lease := m.config.Client.Start(context.WithoutCancel(ctx), reg)
 	detach := context.AfterFunc(ctx, func() { private.Of(lease).Stop(context.Cause(ctx)) })
 	context.AfterFunc(lease.Context(), func() { detach() })
 

@@ -20,7 +20,6 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/cli/supervise"
 	jobs "github.com/rollcall/rollcall/internal/job"
-	"github.com/rollcall/rollcall/internal/lib/hostname"
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
@@ -215,13 +214,11 @@ func (c *pingCommand) execute(ctx context.Context, id string, stdout, stderr *os
 
 func (c *pingCommand) send(ctx context.Context, id string) (*wire.Lease, error) {
 	return retryPing(ctx, c, c.wait, func(ctx context.Context, r *command.Client, o clientsdk.PingOptions) (*wire.Lease, error) {
-		o.Meta = hostname.AddTo(o.Meta, wire.MaxMetaPairs)
 		return r.Ping(ctx, id, o)
 	})
 }
 
 func (c *pingCommand) report(ctx context.Context, id string, wait time.Duration, run wire.RunReport) (*wire.Job, error) {
-	run.Host, _ = os.Hostname() // it is optional
 	return retryPing(ctx, c, wait, func(ctx context.Context, r *command.Client, o clientsdk.PingOptions) (*wire.Job, error) {
 		return r.ReportRun(ctx, id, o, run)
 	})

@@ -120,7 +120,10 @@ func (c *runCommand) runHoldingLease(cmd *cobra.Command, args []string) error {
 	if registration.Parent, err = c.findParent(cmd.Context(), r); err != nil {
 		return err
 	}
-	if c.owner == "" && c.parentOwner == "" { // other people can see the meta of a person's device
+
+	// Unlike the SDK, run knows whether a parent belongs to a person, whose meta other people can see.
+	// Its reports without a lease need the host too.
+	if c.owner == "" && c.parentOwner == "" {
 		registration.Meta = hostname.AddTo(registration.Meta, wire.MaxMetaPairs)
 	}
 

@@ -10,10 +10,17 @@ import (
 // MetaKey is the key of the host name in the meta of a lease.
 const MetaKey = "rollcall_host"
 
+// Name returns the name of this host as a valid value of a meta, or "" if it is not known. No system
+// has names that are too long for one.
+func Name() string {
+	name, _ := os.Hostname() // it is optional
+	return strings.ToValidUTF8(name, "?")
+}
+
 // AddTo returns a copy of meta with the name of this host. It returns meta itself if that already has
 // the key, or has no space for it within maxPairs.
 func AddTo(meta map[string]string, maxPairs int) map[string]string {
-	name, _ := os.Hostname() // it is optional
+	name := Name()
 	if _, given := meta[MetaKey]; given || name == "" || len(meta) >= maxPairs {
 		return meta
 	}

@@ -20,3 +20,8 @@ func (f Field[T]) sharedValue() T { return f.value }
 
 // Of returns the value of the Field that owner embeds.
 func Of[T any](owner interface{ sharedValue() T }) T { return owner.sharedValue() }
+
+func (f *Field[T]) setSharedValue(value T) { f.value = value }
+
+// Set replaces the value of the Field that owner embeds.
+func Set[T any](owner interface{ setSharedValue(T) }, value T) { owner.setSharedValue(value) }
