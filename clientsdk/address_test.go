@@ -1,10 +1,8 @@
 package clientsdk
 
 import (
-	"encoding/json"
-	"fmt"
-	"net/http"
-	"strings"
+	"context"
+	"net/url"
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -102,17 +100,40 @@ func TestAPortIsNeverWithoutAnAddress(t *testing.T) {
 	})
 }
 
-// TestOwnAddress uses a real connection: the address is the one that the node sees.
-func TestOwnAddress(t *testing.T) {
-	s := serve(t, func(w http.ResponseWriter, r *http.Request) {
-		var reg wire.Registration
-		if err := json.NewDecoder(r.Body).Decode(&reg); err != nil || !strings.HasPrefix(r.RemoteAddr, reg.Address+":") || reg.Address == "" {
-			t.Errorf("%+v from %s, %v", reg, r.RemoteAddr, err)
-		}
-		fmt.Fprint(w, `{"id":"a","epoch":7,"ttl_ms":600000}`)
-	})
-	c := dialReal(t, Config{Endpoints: []string{s.URL}})
-	if _, err := c.Register(t.Context(), Registration{ID: "a", Port: 8080}); err != nil {
-		t.Error(err)
+func TestAddressTowardsIsTheOneThatTheNodeSees(t *testing.T) {
+	if got := addressTowards(t.Context(), &url.URL{Host: "127.0.0.1:7700"}); got != "127.0.0.1" {
+		t.Errorf("got %q, want 127.0.0.1", got)
+	}
+}
+
+func TestALoopbackAddressIsLeftToTheNode(t *testing.T) {
+	for _, own := range []string{"127.0.0.1", "127.0.1.1", "::1"} {
+		bubble(t, func(t *testing.T, b *bench) {
+			b.client.ownAddress = func(context.Context, *url.URL) string { return own }
+			want := func(when, id, address string) {
+				t.Helper()
+				if got := b.lease(id).reg.Address; got != address {
+					t.Errorf("%s from %s: got %q, want %q", when, own, got, address)
+				}
+			}
+
+			orPanic(b.client.Register(t.Context(), Registration{ID: "given", Address: "127.0.0.1:8080"}))
+			want("a given host", "given", "127.0.0.1")
+			orPanic(b.client.Register(t.Context(), Registration{ID: "port", Address: ":8080"}))
+			want("only a port", "port", "0.0.0.0")
+			orPanic(b.client.Grant(t.Context(), "granted", wire.Registration{Port: 8080}, GrantOptions{}))
+			want("Grant", "granted", "0.0.0.0")
+
+			l := b.register(t, nil)
+			want("no port", "web-1", "")
+			orPanic(l.Update(t.Context(), wire.Patch{Port: new(8080)}))
+			want("an update", "web-1", "0.0.0.0")
+
+			// The next epoch is registered at a node on another machine.
+			b.client.ownAddress = func(context.Context, *url.URL) string { return ownTestAddress }
+			b.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseExpired) })
+			pass(testTTL)
+			want("the next epoch", "web-1", ownTestAddress)
+		})
 	}
 }

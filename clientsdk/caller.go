@@ -36,7 +36,7 @@ func (c caller) Heartbeat(ctx context.Context, id string, beat wire.Heartbeat) (
 }
 
 func (c caller) Patch(ctx context.Context, id string, patch wire.Patch) (*wire.Lease, error) {
-	return c.client.patch(ctx, id, patch)
+	return c.client.patch(ctx, id, splitPatch(patch))
 }
 
 func (c caller) Messages(ctx context.Context, id string, q call.MessagesQuery, options call.Options) (*wire.MessagesPage, error) {

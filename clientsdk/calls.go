@@ -208,7 +208,6 @@ func releaseCall(id string, epoch uint64) transport.Call {
 
 // patch changes the fields that the patch sets, and returns the lease.
 func (c *Client) patch(ctx context.Context, id string, patch wire.Patch) (*wire.Lease, error) {
-	patch = splitPatch(patch)
 	k := transport.Call{Method: http.MethodPatch, Path: call.LeasePath(id), Op: wire.OpUpdate, About: id}
 	if patch.Choice != nil && patch.Choice.Status != "" && c.checkUsable() == nil {
 		choice := c.newChoice(*patch.Choice)

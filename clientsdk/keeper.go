@@ -424,9 +424,6 @@ func (k *keeper) dropRequest() {
 func (k *keeper) tryAcquire(ctx context.Context, in *grantRequest) error {
 	reg := k.lease.currentRegistration()
 	reg.Address = k.client.orOwnAddress(ctx, reg.Address, reg.Port, k.Endpoints)
-	if reg.ChooseAddress != nil && reg.Address != "" {
-		reg.Address = reg.ChooseAddress(ctx, reg.Address)
-	}
 	id := k.lease.ID()
 	c := grantCall(id, GrantOptions{Key: in.key, Exclusive: reg.Exclusive || k.onlyIfFree})
 	c.Direct = in.Place.Load() != nil // only the first try uses the session

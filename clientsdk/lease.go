@@ -88,10 +88,6 @@ type Registration struct {
 	// is only needed with SingleEpoch or Key. When the client registers again, it names the epoch itself.
 	Continues uint64
 
-	// ChooseAddress is called before each registration that has an address or a port. It gets the
-	// address that the client would register, and returns the one to register. nil changes nothing.
-	ChooseAddress func(ctx context.Context, address string) string
-
 	// Health is called before the registration and before every renewal. As long as it
 	// returns an error, the lease is not renewed, and so it finally expires. Health must
 	// return when its context ends. nil means that the application is always healthy.

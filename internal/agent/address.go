@@ -5,14 +5,17 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/hashicorp/go-sockaddr"
+
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/internal/advertise"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
@@ -72,7 +75,7 @@ func (l *locator) find(ctx context.Context, client *clientsdk.Client) (string, e
 		}
 	}
 	if l.confined = loopback.IsValid() && !spansMachines(ctx, client); !l.confined {
-		l.current = advertise.PrivateAddress()
+		l.current = privateAddress()
 	}
 	if l.current = cmp.Or(l.current, loopback); !l.current.IsValid() {
 		return "", errors.New("found no address of this machine: name the one by which others reach it with --advertise")
@@ -152,9 +155,31 @@ func spansMachines(ctx context.Context, client *clientsdk.Client) bool {
 	ctx, cancel := context.WithTimeout(ctx, askClusterWithin)
 	defer cancel()
 	for began := time.Now(); ; {
-		confined, err := advertise.IsConfined(ctx, client)
+		confined, err := isConfined(ctx, client)
 		if !clientsdk.IsRetryable(err) || time.Since(began) > findAddressWithin || !backoff.Sleep(ctx, findAddressWithin/20) {
 			return !confined
 		}
 	}
+}
+
+// isConfined reports whether all nodes of a cluster are on loopback. After an error, as from a cluster
+// that has tokens, it may be meant for other machines.
+func isConfined(ctx context.Context, client *clientsdk.Client) (bool, error) {
+	var cluster wire.Cluster
+	if _, _, err := client.Do(ctx, http.MethodGet, wire.PathCluster, nil, nil, &cluster); err != nil {
+		return false, err
+	}
+	for _, n := range cluster.Nodes {
+		if addr, err := netip.ParseAddrPort(n.RaftAddr); n.RaftAddr != "" && (err != nil || !addr.Addr().IsLoopback()) {
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
+// privateAddress returns the private address of this machine, or the zero value.
+func privateAddress() netip.Addr {
+	private, _ := sockaddr.GetPrivateIP() // "" after an error
+	addr, _ := netip.ParseAddr(private)
+	return addr
 }

@@ -106,14 +106,13 @@ internal/node/backups: api api/wire raftstore registry internal/backup internal/
 internal/node/config: api api/consul api/dns api/wire gossip raftstore registry internal/backup internal/incident/* internal/membership internal/peer internal/secret
 internal/node: internal/node/* api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/catalog/ownhost internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/*
 clientsdk/rollcalltest: api/wire clientsdk internal/node internal/node/config registry internal/sdk/*
-internal/advertise: api/wire clientsdk internal/sdk/*
 internal/agent/probe: clientsdk internal/catalog internal/sdk/*
 internal/agent/state: internal/agent/probe internal/catalog
 internal/agent/failover: api/wire clientsdk internal/sdk/*
 internal/agent/link: api/wire clientsdk internal/catalog internal/sdk/*
 internal/agent/servicefile:
 internal/agent/docker: api/consul internal/agent/state internal/catalog
-internal/agent: internal/advertise internal/agent/* api/consul api/dns api/wire clientsdk internal/catalog internal/catalog/ownhost internal/sdk/*
+internal/agent: internal/agent/* api/consul api/dns api/wire clientsdk internal/catalog internal/catalog/ownhost internal/sdk/*
 clientsdk/balancer: clientsdk api/wire
 docs/examples/backend docs/examples/balanced docs/examples/scheduler docs/examples/shutdown: clientsdk clientsdk/*
 internal/tools/shop: clientsdk api/wire internal/sdk/*
@@ -132,7 +131,7 @@ internal/cli/clitest: internal/cli/* internal/tools/testenv
 internal/cli/supervise:
 internal/cli/alert: internal/webhook internal/cli/* api/wire clientsdk internal/catalog internal/incident internal/incident/* internal/sdk/*
 internal/settings: internal/incident/receivers internal/cli/* internal/node/config internal/secret api api/wire
-internal/cli/lease: internal/incident internal/job internal/advertise internal/agent/probe internal/cli/* api/wire clientsdk clientsdk/admin internal/catalog internal/sdk/*
+internal/cli/lease: internal/incident internal/job internal/agent/probe internal/cli/* api/wire clientsdk clientsdk/admin internal/catalog internal/sdk/*
 internal/cli/query internal/cli/mail: internal/webhook internal/incident internal/incident/* internal/cli/* api/wire clientsdk internal/catalog internal/sdk/*
 internal/cli/incidents internal/cli/status: internal/cli/* clientsdk api/wire internal/catalog internal/incident internal/sdk/*
 internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node/recovery internal/secret internal/backup raftstore registry internal/sdk/*

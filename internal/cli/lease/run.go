@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -171,9 +170,6 @@ func (c *runCommand) runChildUnderLease(ctx context.Context, r *command.Client, 
 		stop = newGracefulStop(newChecker(registration.Health, limit), r.Client, drain, startup, c.stopTimeout)
 		registration.Health = stop.health
 	}
-	host, _ := netip.ParseAddr(registration.Address)
-	loopback := &loopbackGuard{client: r.Client, errOut: c.errOut, port: registration.Port, given: registration.Address != "" && !host.IsUnspecified()}
-	registration.ChooseAddress = loopback.choose
 	lease := r.Start(context.WithoutCancel(ctx), registration)
 	drain.lease = lease
 	granted, reported := make(chan struct{}), make(chan struct{})
