@@ -12,6 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -99,7 +100,7 @@ func TestCutOffHolderStopsAMarginBeforeTheNextStarts(t *testing.T) {
 			}
 			link.cut.Store(false)
 			time.Sleep(time.Minute)
-			if lock, _ := first.LockState(t.Context(), "job"); lock.Waiting > 0 || holder.Context().Err() == nil || holder.Remaining() > 0 {
+			if lock, _ := first.LockState(t.Context(), "job"); lock.Waiting > 0 || holder.Context().Err() == nil || private.Of(holder).Remaining() > 0 {
 				t.Errorf("the former holder came back: %+v", lock)
 			}
 		})
@@ -168,8 +169,8 @@ func TestEvictedHolderKeepsItsTimeToStop(t *testing.T) {
 		holder := <-acquireLater(t, sdk)
 		n.do(&registry.Evict{NS: "default", ID: holder.ID()})
 		<-holder.Context().Done()
-		if cause := context.Cause(holder.Context()); !errors.Is(cause, clientsdk.ErrEvicted) || holder.Remaining() < 6*time.Second {
-			t.Errorf("%v, with %v left", cause, holder.Remaining())
+		if cause := context.Cause(holder.Context()); !errors.Is(cause, clientsdk.ErrEvicted) || private.Of(holder).Remaining() < 6*time.Second {
+			t.Errorf("%v, with %v left", cause, private.Of(holder).Remaining())
 		}
 	})
 }

@@ -49,7 +49,7 @@ func TestWaitIsNoSlowLink(t *testing.T) {
 			if asked := b.asked(s); len(asked) < 150 || slices.Contains(asked, false) {
 				t.Errorf("heartbeats that let the node wait: %v", asked)
 			}
-			for _, q := range []Quality{l.Quality(), b.client.Quality()} {
+			for _, q := range []Quality{l.meter.quality(), b.client.meter.quality()} {
 				if q.Mean != trip || q.P95 != trip || q.Jitter != 0 || q.Failures != 0 {
 					t.Errorf("with a round trip of %v: %+v", trip, q)
 				}
@@ -60,7 +60,7 @@ func TestWaitIsNoSlowLink(t *testing.T) {
 			if checks := b.record("HEAD"); len(checks) > 0 {
 				t.Errorf("%d checks of nodes", len(checks))
 			}
-			if got, latest := l.Deadline(), b.lease("web-1").deadline.Add(-testWait); got.After(latest) {
+			if got, latest := l.deadline(), b.lease("web-1").deadline.Add(-testWait); got.After(latest) {
 				t.Errorf("the lease is valid until %v, want at most %v", got, latest)
 			}
 		})
@@ -75,7 +75,7 @@ func TestTimeoutsGrowByTheWait(t *testing.T) {
 		b.all(func(n *modelNode) { n.lag = trip })
 		l := b.register(t, nil)
 		pass(time.Minute)
-		if q := l.Quality(); q.Failures != 0 || q.P95 != trip {
+		if q := l.meter.quality(); q.Failures != 0 || q.P95 != trip {
 			t.Errorf("%+v", q)
 		}
 	})
@@ -88,7 +88,7 @@ func TestReportedWaitIsClampedToTheRoundTrip(t *testing.T) {
 			renewed := wire.Renewed{Epoch: l.Epoch(), TTLMS: testTTL.Milliseconds(), WaitedMS: waited}
 			b.all(func(n *modelNode) { n.lag, n.script = 40*time.Millisecond, []answer{{200, renewed}} })
 			pass(testTTL / 2)
-			if q := l.Quality(); q.Samples != 2 || q.Mean != want/2 {
+			if q := l.meter.quality(); q.Samples != 2 || q.Mean != want/2 {
 				t.Errorf("waited_ms %d: %+v", waited, q)
 			}
 		})

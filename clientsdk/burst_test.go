@@ -61,8 +61,8 @@ func TestABacklogCausesNoFurtherTries(t *testing.T) {
 
 		failures := atOnce(600, func(id string) error {
 			l, err := c.Register(t.Context(), Registration{ID: id, TTL: 5 * time.Minute})
-			if err == nil && l.Remaining() < l.TTL()-time.Second {
-				t.Errorf("%s begins with %v left: the time in the queue counted", id, l.Remaining())
+			if err == nil && l.remaining() < l.TTL()-time.Second {
+				t.Errorf("%s begins with %v left: the time in the queue counted", id, l.remaining())
 			}
 			return err
 		})
@@ -246,7 +246,7 @@ func TestQueuedCallsTimeOutInAnOutage(t *testing.T) {
 		b.all(func(n *modelNode) { n.silent = true })
 		c, began := b.dialGated(t, 8, "http://n1"), time.Now()
 
-		if failed := atOnce(200, grantOn(t.Context(), c))(); failed != 200 || time.Since(began) > 3*DefaultRequestTimeout+time.Second {
+		if failed := atOnce(200, grantOn(t.Context(), c))(); failed != 200 || time.Since(began) > 3*transport.DefaultRequestTimeout+time.Second {
 			t.Errorf("%d calls failed, and the last one ended after %v", failed, time.Since(began))
 		}
 	})

@@ -103,7 +103,7 @@ func TestALeaseOutlivesItsTransportsGoroutine(t *testing.T) {
 			}
 		}
 		if l := b.register(t, nil); !l.Valid() {
-			t.Errorf("%+v", l.Status())
+			t.Errorf("%+v", l.currentStatus())
 		}
 	})
 }

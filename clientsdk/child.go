@@ -21,28 +21,27 @@ import (
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
-// ChildRegistration describes a lease that ends with its parent.
+// ChildRegistration describes a [Child]. Most fields are as in [Registration].
 type ChildRegistration struct {
-	ID      string // takes the id over if it is alive; "" means the parent's id, a dot and a random suffix
+	ID      string // default: the parent's id with a random suffix
 	Service string
-	Address string // may contain the port, as "HOST:PORT"; the client does not add its own address
+	Address string // has no default
 	Port    int
 	Tags    []string
 	Meta    map[string]string
-	Owner   string // "" means the owner of the parent
 
-	// These are as in [Registration], for a child that is a device: its Owner is not the parent's.
+	Owner       string // default: the parent's
 	OwnerStatus string
 	Idle        bool
 
-	// TTL makes the child expire by itself too, unless [Child.Renew] or a [Gateway] renews it.
-	// Such a child is not registered again when its parent is.
+	// TTL also makes the child expire, unless [Child.Renew] or a [Gateway] renews it. Such a child
+	// is not registered again with its parent.
 	TTL time.Duration
 }
 
-// Child is a lease that ends with its parent, and needs no heartbeats unless it has a TTL. When
-// the parent is registered again under a new epoch, so is the child, with all its updates,
-// unless another process has taken its id by then. A Child is safe for concurrent use.
+// Child is a lease that needs no renewals and ends with its parent, such as a seat in a room. It is
+// registered again with its parent, unless another process has taken its id. It is safe for
+// concurrent use.
 type Child struct {
 	family  *family
 	id      string
@@ -63,10 +62,8 @@ type Child struct {
 	err         error
 }
 
-// AddChild registers a child of the lease, and returns when it is granted. It keeps trying
-// while the cluster is unreachable or the lease is being registered again. If ctx ends first,
-// the client releases the child in the background, in case it was granted. ctx bounds only this
-// call. Concurrent calls share requests.
+// AddChild registers a child, retrying until it is granted. ctx bounds only that wait, and a failed
+// call leaves no child behind.
 func (l *Lease) AddChild(ctx context.Context, reg ChildRegistration) (*Child, error) {
 	children, err := l.AddChildren(ctx, []ChildRegistration{reg})
 	if err != nil {
@@ -75,12 +72,8 @@ func (l *Lease) AddChild(ctx context.Context, reg ChildRegistration) (*Child, er
 	return children[0], nil
 }
 
-// AddChildren is [Lease.AddChild] for any number of children, up to 1,000 in one request. It
-// returns them in the order of regs.
-//
-// If the cluster refuses some, the others stay registered: AddChildren returns all of them and
-// an error that wraps the first refusal, and [Child.Err] has the refusal of each. If ctx or the
-// lease ends first, it returns no children, and none stays registered.
+// AddChildren is [Lease.AddChild] for many. If the cluster refuses some, it returns all children
+// and an error, and [Child.Err] tells which.
 func (l *Lease) AddChildren(ctx context.Context, regs []ChildRegistration) ([]*Child, error) {
 	if err := l.awaitValid(ctx, 0); err != nil {
 		return nil, err
@@ -124,8 +117,7 @@ func newChild(f *family, r ChildRegistration) *Child {
 // ID returns the id of the child.
 func (c *Child) ID() string { return c.id }
 
-// Epoch returns the epoch of the child. It is 0 after Err is set, and from the end of the
-// parent's epoch until the child is registered again.
+// Epoch is [Lease.Epoch] for a child.
 func (c *Child) Epoch() uint64 {
 	parent := c.family.parent.Epoch()
 	c.family.mu.Lock()
@@ -136,9 +128,8 @@ func (c *Child) Epoch() uint64 {
 	return c.epoch
 }
 
-// Err returns why the client does not keep the child: ErrLeft, the refusal of a registration, a
-// *LostError, or the error of the parent. Otherwise it returns nil. The client learns that a
-// child was evicted or has expired only when Update or Renew fails.
+// Err returns why the client no longer keeps the child, or nil. The client notices an eviction or
+// an expiry only when Update or Renew fails.
 func (c *Child) Err() error {
 	c.family.mu.Lock()
 	err := c.err
@@ -167,8 +158,7 @@ func (c *Child) Update(ctx context.Context, patch wire.Patch) (*wire.Lease, erro
 	return lease, nil
 }
 
-// Renew restarts the TTL of a child that has one, without an event. If the error is ErrNotHeld
-// or IsEnded is true for it, the child has expired or ended with its parent; add it again.
+// Renew restarts the child's TTL. After ErrNotHeld or wire.CodeLeaseEnded, add the child again.
 func (c *Child) Renew(ctx context.Context) error {
 	beat := wire.Heartbeat{Epoch: c.Epoch()}
 	if beat.Epoch == 0 {
@@ -203,9 +193,7 @@ func (c *Child) noteLoss(epoch uint64, err error) {
 	}
 }
 
-// Leave ends the child, and returns nil when it has ended or will end with its parent. If ctx
-// ends first, the client keeps trying for as long as it keeps the parent. A deferred Leave reports
-// a panic as [Lease.Leave] does, and then waits for at most 2 s.
+// Leave ends the child, in the background if ctx ends first. It reports a panic as [Lease.Leave] does.
 func (c *Child) Leave(ctx context.Context) error {
 	if reason := panicSince(c.panicAtStart); reason != "" {
 		c.failure.Store(&reason)

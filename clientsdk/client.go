@@ -175,14 +175,6 @@ func (c *Client) untilClosed(ctx context.Context) (context.Context, context.Canc
 	}
 }
 
-// Quality returns the statistics of the client's last requests of all kinds.
-func (c *Client) Quality() Quality {
-	if c.checkUsable() == errNotMade {
-		return Quality{}
-	}
-	return c.meter.quality()
-}
-
 // contextPastClose returns a context with the values of parent. It ends at the time d after
 // the client was closed, and not with parent.
 func (c *Client) contextPastClose(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {

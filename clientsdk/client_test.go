@@ -39,7 +39,6 @@ var calls = map[string]func(context.Context, *Client) error{
 	"Start": func(ctx context.Context, c *Client) error {
 		l := c.Start(ctx, Registration{OnState: func(Status) {}})
 		<-l.Done()
-		_ = l.Quality()
 		if _, err := l.Leave(ctx); err != nil || l.Valid() {
 			return errors.New("there is something to give back")
 		}
@@ -62,7 +61,7 @@ func TestAClientThatNewDidNotMakeSaysSo(t *testing.T) {
 				t.Errorf("%s of a %s client: %v", method, name, err)
 			}
 		}
-		if err := c.Close(); !errors.Is(err, errNotMade) || c.Quality() != (Quality{}) {
+		if err := c.Close(); !errors.Is(err, errNotMade) {
 			t.Errorf("Close of a %s client: %v", name, err)
 		}
 	}

@@ -12,9 +12,9 @@ import (
 )
 
 func TestConfigFromEnv(t *testing.T) {
-	t.Setenv(EnvAddr, " http://a:7700, b:7700,,https://c/rollcall/ ")
-	t.Setenv(EnvToken, "rc_secret\n")
-	t.Setenv(EnvCACert, "")
+	t.Setenv(transport.EnvAddr, " http://a:7700, b:7700,,https://c/rollcall/ ")
+	t.Setenv(transport.EnvToken, "rc_secret\n")
+	t.Setenv(transport.EnvCACert, "")
 	config := ConfigFromEnv()
 	if config.Token != "rc_secret" {
 		t.Errorf("token %q", config.Token)
@@ -43,13 +43,13 @@ func TestWithEnvNamespaceOverridesOnlyIfTheVariableIsSet(t *testing.T) {
 }
 
 func TestDefaultEndpoint(t *testing.T) {
-	t.Setenv(EnvAddr, "")
+	t.Setenv(transport.EnvAddr, "")
 	c, err := New(ConfigFromEnv())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if got := c.transport.Credentials.Endpoints[0].String(); got != DefaultEndpoint {
+	if got := c.transport.Credentials.Endpoints[0].String(); got != transport.DefaultEndpoint {
 		t.Errorf("endpoint %s", got)
 	}
 }

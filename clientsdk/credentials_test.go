@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 func pinnedToken() string { return wire.NewCredential(wire.Pin{1}).Text() }
@@ -29,15 +30,15 @@ func rewriteFile(t *testing.T, path, content string) {
 }
 
 func TestEndpointsOfAPinnedToken(t *testing.T) {
-	t.Setenv(EnvToken, "")
-	t.Setenv(EnvCACert, "")
-	t.Setenv(EnvTokenFile, newFile(t, pinnedToken()+"\r\n"))
+	t.Setenv(transport.EnvToken, "")
+	t.Setenv(transport.EnvCACert, "")
+	t.Setenv(transport.EnvTokenFile, newFile(t, pinnedToken()+"\r\n"))
 	for text, want := range map[string]string{
 		"":                              "https://127.0.0.1:7700",
 		"n1,::1,n2:8,https://n3":        "https://n1:7700 https://[::1]:7700 https://n2:8 https://n3",
 		"http://localhost,http://[::1]": "http://localhost http://[::1]",
 	} {
-		t.Setenv(EnvAddr, text)
+		t.Setenv(transport.EnvAddr, text)
 		endpoints := orPanic(loadCredentials(ConfigFromEnv())).Endpoints
 		if got := fmt.Sprint(endpoints); got != "["+want+"]" {
 			t.Errorf("%q is %q, want %q", text, got, want)

@@ -45,7 +45,7 @@ func TestDenialOutranksLaterTroubleOfANode(t *testing.T) {
 				r.code.Store(code)
 				pass(testTTL)
 			}
-			if err := l.Status().Err; transport.CodeOf(err) != test.want {
+			if err := l.currentStatus().Err; transport.CodeOf(err) != test.want {
 				t.Errorf("%s: the status has %v", name, err)
 			}
 

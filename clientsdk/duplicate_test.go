@@ -40,7 +40,7 @@ func TestForeignDuplicateDoesNotExtendValidity(t *testing.T) {
 		b.useFirstSeq(t, "web-1")
 		for range 100 {
 			pass(testTTL / 50)
-			if excess := l.Deadline().Sub(b.lease("web-1").deadline); excess > time.Millisecond || !l.Valid() {
+			if excess := l.deadline().Sub(b.lease("web-1").deadline); excess > time.Millisecond || !l.Valid() {
 				t.Fatalf("valid: %v, until %v after the cluster's deadline", l.Valid(), excess)
 			}
 		}

@@ -202,3 +202,9 @@ const (
 	maxBackgroundFrames = wire.MaxInFlight / 4
 	secretPrefix        = "rcsecret_"
 )
+
+// deadline returns the time at which Valid becomes false without a renewal.
+func (l *Lease) deadline() time.Time {
+	h := l.currentHold()
+	return time.Now().Round(0).Add(h.ttl - l.client.clock.Since(h.base))
+}

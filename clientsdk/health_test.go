@@ -30,7 +30,7 @@ func TestUnwellIsNotRenewed(t *testing.T) {
 		pass(time.Minute)
 		sick.Store(true)
 		pass(testTTL)
-		if s := l.Status(); s.State != Disconnected || !errors.Is(s.Err, errSick) {
+		if s := l.currentStatus(); s.State != Disconnected || !errors.Is(s.Err, errSick) {
 			t.Errorf("status %+v, want the reason", s)
 		}
 		b.forgetHits()
@@ -111,14 +111,14 @@ func TestHealthHasItsOwnTime(t *testing.T) {
 		})
 		hang.Store(true)
 		pass(time.Hour)
-		if s := l.Status(); s.State != Disconnected || !errors.Is(s.Err, ErrHealthTimeout) {
+		if s := l.currentStatus(); s.State != Disconnected || !errors.Is(s.Err, ErrHealthTimeout) {
 			t.Errorf("status %+v", s)
 		}
 		hang.Store(false)
 		close(release)
 		pass(testTTL)
-		if !l.Valid() || l.Status().State != Connected {
-			t.Errorf("not taken up again: %+v", l.Status())
+		if !l.Valid() || l.currentStatus().State != Connected {
+			t.Errorf("not taken up again: %+v", l.currentStatus())
 		}
 		synctest.Wait()
 	})
@@ -137,8 +137,8 @@ func TestHealthThatPanicsIsUnwell(t *testing.T) {
 		})
 		bad.Store(true)
 		pass(2 * testTTL)
-		if _, unwell := errors.AsType[*UnwellError](l.Status().Err); !unwell || l.Valid() {
-			t.Errorf("status %+v, valid %v", l.Status(), l.Valid())
+		if _, unwell := errors.AsType[*UnwellError](l.currentStatus().Err); !unwell || l.Valid() {
+			t.Errorf("status %+v, valid %v", l.currentStatus(), l.Valid())
 		}
 		bad.Store(false)
 		pass(testTTL)

@@ -161,7 +161,7 @@ func (b *inbox) skipEnded(ctx context.Context, page *wire.MessagesPage) {
 	b.mu.Lock()
 	last := b.pushes.last
 	b.mu.Unlock()
-	if len(page.Messages) > 0 || page.Next >= last || b.lease.Pending() > 0 {
+	if len(page.Messages) > 0 || page.Next >= last || b.lease.pendingMail() > 0 {
 		return
 	}
 

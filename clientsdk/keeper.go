@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/sdk/bootclock"
 	"github.com/rollcall/rollcall/internal/sdk/callback"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -71,7 +72,7 @@ func newKeeper(l *Lease) *keeper {
 		lease:     l,
 		health:    l.reg.Health,
 		pace:      pace{ttl: l.reg.expectedTTL()},
-		continues: l.reg.Continues,
+		continues: private.Of(l.reg).Continues,
 		parking:   parking{index: -1},
 	}
 	k.OnTry, k.leavesOnClose = k.recordRoundTrip, l.reg.LeaveOnClose != 0
@@ -121,7 +122,7 @@ func (k *keeper) keepLease() {
 			}
 		case gone != nil && gone.Epoch == k.lease.Epoch():
 			err = gone
-		case k.late.Swap(nil) != nil && k.lease.Valid() && k.lease.Status().State != Connected && !k.checked:
+		case k.late.Swap(nil) != nil && k.lease.Valid() && k.lease.currentStatus().State != Connected && !k.checked:
 			k.setConnected()
 			k.next = k.nextHeartbeat()
 		default:
@@ -135,7 +136,7 @@ func (k *keeper) keepLease() {
 		}
 	}
 
-	if last := k.lease.Status().Err; ctx.Err() != nil && !k.wasGranted && last != nil && !errors.Is(err, ErrLeft) {
+	if last := k.lease.currentStatus().Err; ctx.Err() != nil && !k.wasGranted && last != nil && !errors.Is(err, ErrLeft) {
 		err = fmt.Errorf("%w, before the lease was registered (%w)", err, last)
 	}
 	abandoned := k.lease.abandoned.Load()
@@ -179,7 +180,7 @@ func (k *keeper) giveBackUnknown(err error, abandoned bool) {
 func (k *keeper) recordLoss(ctx context.Context, gone *LostError) error {
 	reg := k.lease.currentRegistration()
 	gone.lapsed = gone.cause == wire.CauseLeft && k.client.config.Ticket != nil
-	gone.Final = reg.SingleEpoch || reg.Key != "" || !gone.mayReclaim() && !reg.Reclaim || gone.Certificate != nil && gone.Certificate.WithParent
+	gone.Final = reg.SingleEpoch || reg.key() != "" || !gone.mayReclaim() && !reg.Reclaim || gone.Certificate != nil && gone.Certificate.WithParent
 	k.lease.markEnded(gone)
 	k.watchEpochEnd(0)
 	queueCallback(k.lease, "OnLost", reg.OnLost, gone)
@@ -233,7 +234,7 @@ func (k *keeper) awaitHealthy(ctx context.Context) error {
 		}
 		if err == nil {
 			switch {
-			case k.lease.Status().State != Disconnected: // no check has failed
+			case k.lease.currentStatus().State != Disconnected: // no check has failed
 			case k.wasGranted:
 				k.setState(Reconnecting, nil)
 			default:
@@ -253,8 +254,7 @@ func (k *keeper) awaitHealthy(ctx context.Context) error {
 	}
 }
 
-// setState sets the state and its reason. If the state has changed, it reports that to
-// OnState and States.
+// setState sets the state and its reason. If the state has changed, it calls OnState.
 func (k *keeper) setState(state State, why error) {
 	l := k.lease
 	l.mu.Lock()
@@ -268,7 +268,6 @@ func (k *keeper) setState(state State, why error) {
 	onState := l.reg.OnState
 	l.mu.Unlock()
 	if changed {
-		l.states.Add(now)
 		queueCallback(l, "OnState", onState, now)
 	}
 }
@@ -292,7 +291,6 @@ func (k *keeper) finish(err error) {
 
 	l := k.lease
 	k.setState(Disconnected, err)
-	close(l.states.Chan())
 	if l.callbacks != nil {
 		close(l.callbacks)
 	}
@@ -358,7 +356,7 @@ func (k *keeper) acquireLease(ctx context.Context) error {
 			break
 		}
 		if ctx.Err() != nil {
-			if s := k.lease.Status(); s.Err == nil { // ctx ended before the first try could fail
+			if s := k.lease.currentStatus(); s.Err == nil { // ctx ended before the first try could fail
 				k.setState(s.State, &transport.NoAnswerError{Endpoint: endpoint.Host, Err: context.Cause(ctx)})
 			}
 			return context.Cause(ctx)
@@ -398,9 +396,8 @@ func (k *keeper) reportDelay() {
 	}
 	k.delayReported = true
 	l := k.lease
-	s := l.Status()
+	s := l.currentStatus()
 	k.client.log.Warn("the lease is not registered yet; retrying", "id", l.ID(), "error", s.Err)
-	l.states.Add(s)
 	queueCallback(l, "OnState", l.currentRegistration().OnState, s)
 }
 
@@ -409,7 +406,7 @@ func (k *keeper) reportDelay() {
 // the key returns it. With another key, that grant would look like one of another process.
 func (k *keeper) newRequest() {
 	if k.request == nil || !k.request.Answered && k.request.Unsettled.Load() == 0 {
-		k.request = &grantRequest{key: cmp.Or(k.lease.currentRegistration().Key, rand.Text())}
+		k.request = &grantRequest{key: cmp.Or(k.lease.currentRegistration().key(), rand.Text())}
 		k.lease.request.Store(k.request)
 	}
 }
@@ -465,7 +462,7 @@ func (k *keeper) tryAcquire(ctx context.Context, in *grantRequest) error {
 // may have taken effect. If that was long ago, the next heartbeat is
 // sent at once, and the state becomes Connected only when that is acknowledged.
 func (k *keeper) takeGrant(g *wire.Grant, sent bootclock.Instant) {
-	if k.lease.currentRegistration().Key != "" { // an earlier process may have got the grant
+	if k.lease.currentRegistration().key() != "" { // an earlier process may have got the grant
 		sent = sent.Add(-time.Duration(g.TTLMS-g.ExpiresInMS) * time.Millisecond)
 	}
 
@@ -497,7 +494,7 @@ func (k *keeper) handleRefusal(ctx context.Context, err error) (again bool, _ er
 	case gone != nil && p.Field == "parent":
 		k.dropRequest()
 		return false, err
-	case gone != nil && gone.mayReclaim() && k.lease.currentRegistration().Key == "":
+	case gone != nil && gone.mayReclaim() && k.lease.currentRegistration().key() == "":
 		k.dropRequest()
 		return true, nil // the grant was made and has ended before its answer arrived
 	case gone != nil:
@@ -513,7 +510,7 @@ func (k *keeper) handleRefusal(ctx context.Context, err error) (again bool, _ er
 	if k.wasGranted { // else reportDelay logs it
 		k.client.transport.ReportRefusal("register", err)
 	}
-	status := k.lease.Status()
+	status := k.lease.currentStatus()
 	if k.lease.lock.name != "" && transport.IsUnreachable(err) && IsNoLeader(status.Err) {
 		err = status.Err // the surviving node's diagnosis says more than the silence of a lost one
 	}
@@ -561,7 +558,7 @@ func (k *keeper) drainAgain(ctx context.Context) {
 		return
 	}
 	h := k.lease.currentHold()
-	ctx, cancel := context.WithTimeout(ctx, k.pace.patience(&k.trips, k.lease.Remaining()))
+	ctx, cancel := context.WithTimeout(ctx, k.pace.patience(&k.trips, k.lease.remaining()))
 	defer cancel()
 	_, err := k.client.patch(ctx, h.id, wire.Patch{Epoch: h.epoch, State: new(stateDraining)})
 	k.drain = err != nil

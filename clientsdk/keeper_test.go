@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -36,8 +35,8 @@ func TestIndeterminateGrantIsNotDoubled(t *testing.T) {
 				t.Errorf("%d grants, %d ended, want one that lives", len(c.keys), len(c.ended))
 			}
 		})
-		if want := time.Hour - time.Since(puts[0].at); l.Remaining() > want {
-			t.Errorf("remaining %v, more than T since the first try, %v", l.Remaining(), want)
+		if want := time.Hour - time.Since(puts[0].at); l.remaining() > want {
+			t.Errorf("remaining %v, more than T since the first try, %v", l.remaining(), want)
 		}
 	})
 }
@@ -49,8 +48,8 @@ func TestLateGrantIsRenewedBeforeItCounts(t *testing.T) {
 		pass(time.Hour)
 		b.all(func(n *modelNode) { n.noLeader, n.lag = false, time.Millisecond })
 		<-l.ready
-		if !l.Valid() || l.Status().State != Connected {
-			t.Errorf("ready with valid %v, %v", l.Valid(), l.Status())
+		if !l.Valid() || l.currentStatus().State != Connected {
+			t.Errorf("ready with valid %v, %v", l.Valid(), l.currentStatus())
 		}
 		if beats := b.record("POST"); len(beats) != 1 {
 			t.Errorf("%d heartbeats, want the one that makes the grant certain", len(beats))
@@ -65,8 +64,8 @@ func TestWhatWasNeverSentDoesNotAgeTheGrant(t *testing.T) {
 		pass(time.Hour)
 		b.all(func(n *modelNode) { n.down, n.lag = false, time.Millisecond })
 		<-l.ready
-		if beats := b.record("POST"); len(beats) != 0 || l.Remaining() != testTTL-time.Millisecond {
-			t.Errorf("%d heartbeats, %v remaining; an hour of refused connections counts for nothing", len(beats), l.Remaining())
+		if beats := b.record("POST"); len(beats) != 0 || l.remaining() != testTTL-time.Millisecond {
+			t.Errorf("%d heartbeats, %v remaining; an hour of refused connections counts for nothing", len(beats), l.remaining())
 		}
 	})
 }
@@ -184,8 +183,8 @@ func TestReclaimingProcessesDoNotFight(t *testing.T) {
 			t.Fatal(err)
 		}
 		pass(testTTL * 3 / 2)
-		if !first.Valid() || first.Status().State != Connected {
-			t.Errorf("1.5 T after the holder left the other has not stepped in: %v", first.Status())
+		if !first.Valid() || first.currentStatus().State != Connected {
+			t.Errorf("1.5 T after the holder left the other has not stepped in: %v", first.currentStatus())
 		}
 	})
 }
@@ -229,13 +228,13 @@ func TestReclaimForgivesAfterALongHold(t *testing.T) {
 			pass(25 * testTTL)
 		}
 		if !l.Valid() {
-			t.Fatalf("not reclaimed: %+v", l.Status())
+			t.Fatalf("not reclaimed: %+v", l.currentStatus())
 		}
 		pass(40 * testTTL)
 		evict()
 		pass(2 * testTTL)
 		if !l.Valid() {
-			t.Errorf("held for 40 T, evicted once, and after 2.5 T not back: %+v", l.Status())
+			t.Errorf("held for 40 T, evicted once, and after 2.5 T not back: %+v", l.currentStatus())
 		}
 	})
 }
@@ -320,7 +319,7 @@ func TestPanicsInCallbacksAreContained(t *testing.T) {
 		b.all(func(n *modelNode) { n.down = false })
 		pass(testTTL)
 		if !l.Valid() || done(l) {
-			t.Fatalf("the lease did not survive its callbacks: %v", l.Status())
+			t.Fatalf("the lease did not survive its callbacks: %v", l.currentStatus())
 		}
 		for _, name := range []string{"state", "lost", "quality"} {
 			if !slices.Contains(called.all(), name) {
@@ -388,29 +387,6 @@ func TestALeaseEndsWithAContextThatNamesTheLossOfAnother(t *testing.T) {
 		cancel(other)
 		if <-l.Done(); !errors.Is(l.Err(), other) {
 			t.Errorf("got %v", l.Err())
-		}
-	})
-}
-
-func TestStatesKeepsTheNewest(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
-		l := b.register(t, nil)
-		for range 3 * notify.BacklogSize {
-			b.with(func(c *cluster) { c.end(c.leases["web-1"], wire.CauseExpired) })
-			pass(testTTL)
-		}
-		if _, err := l.Leave(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		var all []Status
-		for s := range l.States() { // the loop ends when the channel is closed
-			all = append(all, s)
-		}
-		if len(all) != notify.BacklogSize {
-			t.Errorf("%d states waited, want %d", len(all), notify.BacklogSize)
-		}
-		if last := all[len(all)-1]; last.State != Disconnected || !errors.Is(last.Err, ErrLeft) {
-			t.Errorf("the last is %+v", last)
 		}
 	})
 }

@@ -20,90 +20,54 @@ import (
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
-// Registration says what a program registers, and how its lease is kept.
+// Registration describes a lease. All fields are optional.
 type Registration struct {
-	ID      string // unique in the namespace; if it is "", the cluster makes an id, which the lease keeps
-	Service string
+	ID      string // unique in the namespace, and the name of its mailbox; by default the cluster generates one
+	Service string // the name by which others find the instance
 
-	// Address and Port are where others reach the service. Address can contain both, as
-	// "HOST:PORT". If Port is set and Address is empty or one like 0.0.0.0, the client
-	// registers the address from which this machine reaches the cluster. If Address
-	// contains a port that differs from Port, both are registered as they are.
+	// Address is "HOST", "HOST:PORT" or ":PORT". With a port and no host, the lease gets an address
+	// of this machine. A program that listens only on loopback names 127.0.0.1.
 	Address string
 	Port    int
 
 	Tags []string
-	Meta map[string]string
+	Meta map[string]string // the client adds rollcall_host, unless there is an Owner, a Parent or a ticket
 
-	// TTL is how long the lease lasts without a renewal: 500 ms to 24 h. 0 means the
-	// default of the cluster, which is 10 s unless configured. This documentation calls it
-	// T. The client renews the lease every T/3. With a shorter TTL, the end of a process is
-	// noticed sooner, but there are more heartbeats, and shorter faults can end the lease.
+	// TTL is how long the lease lasts without a renewal: 500 ms to 24 h, by default the cluster's
+	// (10 s). The client renews it every third of that.
 	TTL time.Duration
 
-	// Owner is the person to whom the lease belongs. See [Client.Owner] and [Client.Follow].
-	Owner string
+	Owner       string // makes the lease a device of this person; see [Client.Follow]
+	OwnerStatus string // is [ChooseStatus] at the first registration, so an invisible person never shows as online
+	Idle        bool   // nobody uses the device; a person with only idle devices is away
 
-	// OwnerStatus is [ChooseStatus] in the first registration of a device, so that an invisible person
-	// never shows as online. "" keeps the status that the person chose last.
-	OwnerStatus string
-
-	// Idle says that nobody is using the device. A person whose devices are all idle is away instead
-	// of online. wire.Patch.Idle changes it.
-	Idle bool
-
-	// Parent makes the lease end for good when that epoch of another lease ends. The client
-	// still renews it, with a TTL of 10 s unless TTL is set. It is for a parent that another
-	// process keeps; the children of [Lease.AddChild] need no heartbeats.
+	// Parent ends the lease for good with that epoch of another process's lease. See also [Lease.AddChild].
 	Parent *wire.Parent
 
-	// LeaveOnClose ends the lease that long after [Client.Close], unless the id is registered
-	// again in the meantime: 1 ms to 1 min. It needs Config.Session. With 0, after a crash, or
-	// if the session has no connection at that time, the lease expires after T.
+	// LeaveOnClose, up to 1 min, ends the lease that long after [Client.Close], unless the id is
+	// registered again. It needs a connected Config.Session.
 	LeaveOnClose time.Duration
 
-	// Exclusive makes the registration fail if the id is alive. Without Exclusive, the newest
-	// registration of an id takes it over, and the previous holder loses it. To let only one
-	// process run, use [Client.Lead].
+	// Exclusive fails with wire.CodeIDTaken if the id is alive, instead of taking it over. It is no
+	// lock: use [Client.Lead].
 	Exclusive bool
 
-	// Reclaim registers the id again after another process has taken it over or given it
-	// back, or an operator has evicted it. Without Reclaim, the lease ends for good in
-	// these cases. The client waits for at least T, longer each time, and then takes the id
-	// only if it is free. This is no lock: the first registration still takes the id over.
+	// Reclaim registers again after a takeover, an eviction or somebody else's release, once a TTL has
+	// passed and the id is free.
 	Reclaim bool
 
-	// SingleEpoch ends the lease for good however it is lost. Without it, the client registers
-	// an expired lease again, under a new epoch. It overrides Reclaim.
+	// SingleEpoch never registers again, even after an expiry. It overrides Reclaim.
 	SingleEpoch bool
 
-	// Key is the Idempotency-Key of the registration. A process that has stored it continues the
-	// same epoch after a restart, as long as that is alive; the lease then keeps the fields of its
-	// first registration. A key stands for one epoch, so it implies SingleEpoch, and once that
-	// epoch has ended the registration fails with a *LostError. Two processes must not use one key
-	// at the same time. "" means a random key for each epoch.
-	Key string
+	// Health is called before the registration and each renewal, which wait while it fails, so the
+	// lease may expire. It must return when its context ends.
+	Health        func(context.Context) error
+	HealthTimeout time.Duration // default and maximum: a sixth of the TTL
 
-	// Continues is the last epoch of this holder: if that lease was drained, so is the new one. It
-	// is only needed with SingleEpoch or Key. When the client registers again, it names the epoch itself.
-	Continues uint64
-
-	// Health is called before the registration and before every renewal. As long as it
-	// returns an error, the lease is not renewed, and so it finally expires. Health must
-	// return when its context ends. nil means that the application is always healthy.
-	// A lease with a check is renewed by a request of its own, never in a batch.
-	Health func(context.Context) error
-
-	// HealthTimeout is how long one call of Health may take. The default is T/6, which is
-	// also the maximum.
-	HealthTimeout time.Duration
-
-	// The callbacks are called in order, one at a time. A slow callback does not delay
-	// heartbeats. If a callback panics or calls runtime.Goexit, as t.Fatal does, that ends
-	// only this call and is logged. nil: not called.
-	OnState   func(Status)     // after every change of state; also once when the first registration has failed three times, with the reason
-	OnLost    func(*LostError) // each time the cluster has ended the lease, even if the client registers it again
-	OnQuality func(Quality)    // when Quality.Level has changed
+	// The callbacks run in order, and never delay renewals. A panic is logged.
+	OnState   func(Status)     // at each change of state, and once if the first registration keeps failing
+	OnLost    func(*LostError) // whenever the cluster has ended the lease, even if the client registers again
+	OnQuality func(Quality)    // at each change of Quality.Level
 
 	registrationShared
 }
@@ -141,21 +105,15 @@ func (r Registration) clone() Registration {
 	return r
 }
 
-// State says whether a lease is held, and what the client does to keep it.
+// State says what the client does to keep a lease.
 type State int
 
+// The states of a lease.
 const (
-	// Disconnected means that the client does nothing to get or renew the lease, because
-	// the health check fails or the lease has ended for good. Status.Err says which.
-	Disconnected State = iota
-	// Connecting means that the client registers the lease for the first time.
-	Connecting
-	// Connected means that the lease was granted, and that its last heartbeat was
-	// acknowledged.
-	Connected
-	// Reconnecting means that a heartbeat has failed, or that the lease was lost and is
-	// being registered again. After a failed heartbeat, the lease may still be valid.
-	Reconnecting
+	Disconnected State = iota // Health fails, or the lease has ended for good
+	Connecting                // before the first grant
+	Connected                 // the last renewal was acknowledged
+	Reconnecting              // a renewal has failed, or the lease is being registered again
 )
 
 var stateNames = [...]string{
@@ -164,15 +122,16 @@ var stateNames = [...]string{
 
 func (s State) String() string { return stateNames[s] }
 
-// Status is the state of a lease and its reason.
+// Status is the argument of Registration.OnState.
 type Status struct {
 	State State
-	Epoch uint64    // epoch of the lease; 0 before the first grant, and once the cluster has ended it
-	Err   error     // nil if all is well, else a *LostError, an *UnwellError, the last failure, or why the lease has ended
-	Since time.Time // when the state last changed
+	Epoch uint64 // 0 while none is held
+	Err   error  // the reason for the state; nil if all is well
+	Since time.Time
 }
 
-// Lease is a lease that the client keeps alive. It is safe for concurrent use.
+// Lease says that its holder is alive, for as long as the client renews it. It is safe for
+// concurrent use.
 type Lease struct {
 	leaseShared
 
@@ -184,7 +143,6 @@ type Lease struct {
 	ready     chan struct{}           // closed when the lease is connected for the first time
 	kept      context.Context         // ends when the keeper has ended; its cause is Err
 	end       context.CancelCauseFunc // ends kept
-	states    notify.Backlog[Status]  // only the keeper sends to it and closes it
 	callbacks chan func()             // nil if the lease has none
 	meter     *meter
 	keeper    *keeper
@@ -212,7 +170,8 @@ type Lease struct {
 	status  Status
 }
 
-// heldLease is the current grant, with the data of the last acknowledged heartbeat.
+// heldLease is the current grant, with the data of the last acknowledged heartbeat. The comments
+// inside this package call its TTL T.
 type heldLease struct {
 	id        string
 	epoch     uint64
@@ -325,34 +284,24 @@ func newUnusable() *Client {
 	return c
 }
 
-// Context returns a context that ends when the client no longer keeps the lease. [context.Cause]
-// then returns [Lease.Err]. It outlasts an expiry after which the client registers again.
+// Context ends when the client no longer keeps the lease, with [Lease.Err] as its cause. It
+// outlasts an expiry after which the client registers again.
 func (l *Lease) Context() context.Context { return l.kept }
 
-// Done returns a channel that is closed when the client no longer keeps the lease. Then Err
-// says why. Callbacks may still be called after that.
+// Done is Context().Done(). Callbacks may still run afterwards.
 func (l *Lease) Done() <-chan struct{} { return l.kept.Done() }
 
-// Err returns nil as long as the client keeps the lease. After that it returns the reason:
-// the cause of the context's end, a *LostError, ErrLeft, ErrClosed, or the refusal of the
-// first grant.
+// Err is nil while the client keeps the lease. Afterwards it is ErrLeft, ErrClosed, a *LostError, or
+// the reason why the registration has failed.
 func (l *Lease) Err() error { return context.Cause(l.kept) }
 
-// States returns a channel that delivers every change of state, and is closed after the
-// last one. It has room for 16 changes. If the reader is slower, the oldest are dropped.
-func (l *Lease) States() <-chan Status { return l.states.Chan() }
-
-// Status returns the current state and its reason.
-func (l *Lease) Status() Status {
+func (l *Lease) currentStatus() Status {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.status
 	s.Epoch = l.hold.liveEpoch()
 	return s
 }
-
-// Quality returns the statistics of the lease's last heartbeats.
-func (l *Lease) Quality() Quality { return l.meter.quality() }
 
 // liveEpoch returns the epoch that is held, or 0 if the cluster has ended it or made no
 // grant yet.
@@ -371,52 +320,36 @@ func (h heldLease) remaining(c bootclock.Clock) time.Duration {
 	return max(h.ttl-c.Since(h.base), 0)
 }
 
-// ID returns the id of the lease. If the cluster makes the id, it is "" until the first
-// grant.
+// ID returns the id. A generated one is "" until the first grant.
 func (l *Lease) ID() string { return l.currentHold().id }
 
-// Epoch returns the epoch of the lease, or 0 if no lease is held. It can be used as a
-// fencing token, because it is greater than the epochs of all earlier holders. Epoch does
-// not become 0 when Valid becomes false; [Lease.Fence] returns both.
+// Epoch returns the number of the current grant, or 0 if none is held.
 func (l *Lease) Epoch() uint64 { return l.currentHold().liveEpoch() }
 
-// Valid reports whether the lease is certainly held: it was granted, the cluster has not
-// ended it, and less than T has passed since the last acknowledged renewal was sent. If it
-// is false because T has passed, the lease may still be alive, and the client goes on
-// renewing it. The lease is lost only when the cluster says so.
-func (l *Lease) Valid() bool { return l.Remaining() > 0 }
+// Valid is the second result of [Lease.Fence].
+func (l *Lease) Valid() bool { return l.remaining() > 0 }
 
-// Fence returns the results of Epoch and Valid at the same moment.
+// Fence returns the epoch, which is greater than those of all earlier holders, and whether it is
+// valid: less than a TTL has passed since the last acknowledged renewal was sent. An invalid lease
+// may recover. A takeover or an eviction is noticed late, so let your store refuse lower epochs.
 func (l *Lease) Fence() (epoch uint64, valid bool) {
 	h := l.currentHold()
 	return h.liveEpoch(), h.remaining(l.client.clock) > 0
 }
 
-// Remaining returns how long Valid stays true if no further renewal is acknowledged. On
+// remaining returns how long Valid stays true if no further renewal is acknowledged. On
 // Linux, the time in which the machine sleeps counts too.
-func (l *Lease) Remaining() time.Duration { return l.currentHold().remaining(l.client.clock) }
+func (l *Lease) remaining() time.Duration { return l.currentHold().remaining(l.client.clock) }
 
-// Deadline returns the wall-clock time at which Valid becomes false if no further renewal
-// is acknowledged, or the zero time if no lease is held. It is meant for display. Programs
-// should use Valid or Remaining, because the wall clock can be set.
-func (l *Lease) Deadline() time.Time {
-	h := l.currentHold()
-	if h.liveEpoch() == 0 {
-		return time.Time{}
-	}
-	return time.Now().Round(0).Add(h.ttl - l.client.clock.Since(h.base))
-}
-
-// TTL returns the TTL that the cluster has granted, or 0 before the first grant.
+// TTL returns the granted TTL, or 0 before the first grant.
 func (l *Lease) TTL() time.Duration { return l.currentHold().ttl }
 
-// Revision returns the revision of the last answer. Pass it to [AtLeast] to read data that
-// includes the lease.
+// Revision is for [AtLeast], to read data that includes the lease.
 func (l *Lease) Revision() uint64 { return l.currentHold().revision }
 
-// Pending returns how many messages waited in the mailbox of the id at the time of the last
+// pendingMail returns how many messages waited in the mailbox of the id at the time of the last
 // answer.
-func (l *Lease) Pending() int { return l.currentHold().pending }
+func (l *Lease) pendingMail() int { return l.currentHold().pending }
 
 // applyGrant stores a new grant. T counts from base, which is not later than the grant.
 func (l *Lease) applyGrant(g *wire.Grant, base bootclock.Instant) {
@@ -522,12 +455,10 @@ func (l *Lease) currentHold() heldLease {
 	return l.hold
 }
 
-// ErrNotHeld is returned if a lease is to be changed while it is not held.
+// ErrNotHeld refuses a change to a lease that has no epoch at the moment.
 var ErrNotHeld = errors.New("the lease is not held now")
 
-// Update changes the fields of the lease that the patch sets. The client sets the epoch of
-// the patch. If the lease has to be registered again later, it keeps the changes; but see
-// [ChooseStatus].
+// Update changes the fields that the patch sets, also for later epochs. The client sets patch.Epoch.
 func (l *Lease) Update(ctx context.Context, patch wire.Patch) (*wire.Lease, error) {
 	h := l.currentHold()
 	if patch.Epoch = h.liveEpoch(); patch.Epoch == 0 {
@@ -560,13 +491,12 @@ func (l *Lease) withOwnAddress(ctx context.Context, patch wire.Patch) wire.Patch
 	return patch
 }
 
-// Drain marks the lease as draining. It stays alive, but should get no new work.
+// Drain takes the instance out of load balancing. The lease stays alive.
 func (l *Lease) Drain(ctx context.Context) (*wire.Lease, error) {
 	return l.Update(ctx, wire.Patch{State: new(stateDraining)})
 }
 
-// MergeMeta returns a patch that sets the keys of set, removes those of remove, and keeps the
-// other keys of a lease's meta.
+// MergeMeta returns a patch that sets and removes keys of a meta, and keeps the others.
 func MergeMeta(set map[string]string, remove ...string) wire.Patch {
 	changes := make(map[string]*string, len(set)+len(remove))
 	for key, value := range set {

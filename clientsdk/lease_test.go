@@ -17,16 +17,16 @@ func TestValidEndsExactlyAtTheDeadline(t *testing.T) {
 		l := b.register(t, nil)
 		sent := time.Now() // the model answers without delay
 		b.all(func(n *modelNode) { n.down = true })
-		if got := l.Deadline(); !got.Equal(sent.Add(testTTL)) {
+		if got := l.deadline(); !got.Equal(sent.Add(testTTL)) {
 			t.Errorf("deadline %v, want %v", got, sent.Add(testTTL))
 		}
 		pass(testTTL - 1)
-		if epoch, valid := l.Fence(); !valid || epoch == 0 || l.Remaining() != 1 {
-			t.Errorf("1 ns before: epoch %d, valid %v, remaining %v", epoch, valid, l.Remaining())
+		if epoch, valid := l.Fence(); !valid || epoch == 0 || l.remaining() != 1 {
+			t.Errorf("1 ns before: epoch %d, valid %v, remaining %v", epoch, valid, l.remaining())
 		}
 		pass(1)
-		if epoch, valid := l.Fence(); valid || epoch == 0 || l.Valid() || l.Remaining() != 0 {
-			t.Errorf("at the deadline: epoch %d, valid %v, remaining %v", epoch, valid, l.Remaining())
+		if epoch, valid := l.Fence(); valid || epoch == 0 || l.Valid() || l.remaining() != 0 {
+			t.Errorf("at the deadline: epoch %d, valid %v, remaining %v", epoch, valid, l.remaining())
 		}
 	})
 }
@@ -35,7 +35,7 @@ func TestValidCountsFromTheSending(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		b.all(func(n *modelNode) { n.delay, n.lag = 300*time.Millisecond, 700*time.Millisecond })
 		l := b.register(t, nil)
-		if got := l.Remaining(); got != testTTL-time.Second {
+		if got := l.remaining(); got != testTTL-time.Second {
 			t.Errorf("a grant that took 1 s leaves %v, want T less 1 s", got)
 		}
 		pass(testTTL/3*9/10 - time.Second - 1) // just before the first heartbeat is due
@@ -45,7 +45,7 @@ func TestValidCountsFromTheSending(t *testing.T) {
 		}
 		pass(time.Second)
 		sent := b.record("POST")[0].at
-		if got, want := l.Remaining(), testTTL-time.Since(sent); got != want {
+		if got, want := l.remaining(), testTTL-time.Since(sent); got != want {
 			t.Errorf("a renewal leaves %v, want %v, T since its sending", got, want)
 		}
 	})
@@ -61,11 +61,11 @@ func TestDuplicateCountsFromTheFirstTry(t *testing.T) {
 			pass(time.Millisecond)
 		}
 		first := b.record("POST")[0].at
-		if got, want := l.Remaining(), testTTL-time.Since(first); got != want {
+		if got, want := l.remaining(), testTTL-time.Since(first); got != want {
 			t.Errorf("%v are left, want %v, T since the first try", got, want)
 		}
-		if cluster := b.lease("web-1").deadline; cluster.Before(l.Deadline()) {
-			t.Errorf("the holder counts to %v, the cluster only to %v", l.Deadline(), cluster)
+		if cluster := b.lease("web-1").deadline; cluster.Before(l.deadline()) {
+			t.Errorf("the holder counts to %v, the cluster only to %v", l.deadline(), cluster)
 		}
 	})
 }
@@ -107,8 +107,8 @@ func TestSlowLineCarriesTheLease(t *testing.T) {
 					b.forgetHits()
 					for range 1000 {
 						pass(ttl / 10)
-						if !l.Valid() || l.Epoch() != epoch || l.Status().State != Connected {
-							t.Fatalf("valid %v, %+v, lost %v", l.Valid(), l.Status(), lost.all())
+						if !l.Valid() || l.Epoch() != epoch || l.currentStatus().State != Connected {
+							t.Fatalf("valid %v, %+v, lost %v", l.Valid(), l.currentStatus(), lost.all())
 						}
 					}
 					if n := len(b.record("POST")); n > 350 && percent < 30 {
@@ -132,8 +132,8 @@ func TestLateAnswerCounts(t *testing.T) {
 		}
 		sent := b.record("POST")[0].at
 		pass(testTTL/4 + time.Millisecond)
-		if got, want := l.Remaining(), testTTL-time.Since(sent); got != want || l.Status().State != Connected {
-			t.Errorf("%v are left, want %v; %+v", got, want, l.Status())
+		if got, want := l.remaining(), testTTL-time.Since(sent); got != want || l.currentStatus().State != Connected {
+			t.Errorf("%v are left, want %v; %+v", got, want, l.currentStatus())
 		}
 	})
 }
@@ -170,8 +170,8 @@ func TestHeartbeatLeavesOnWaking(t *testing.T) {
 				b.forgetHits()
 				b.suspend(ttl * part / 100)
 				pass(min(ttl/24, time.Second))
-				if n := len(b.record("POST")); n != 1 || l.Remaining() < ttl*9/10 || l.Epoch() != epoch {
-					t.Errorf("T %v, asleep for %d %% of it: %d heartbeats on waking, %v left", ttl, part, n, l.Remaining())
+				if n := len(b.record("POST")); n != 1 || l.remaining() < ttl*9/10 || l.Epoch() != epoch {
+					t.Errorf("T %v, asleep for %d %% of it: %d heartbeats on waking, %v left", ttl, part, n, l.remaining())
 				}
 				b.forgetHits()
 				pass(ttl / 5)

@@ -18,22 +18,13 @@ import (
 // closeGrace is how long Close waits for leases that are still being given back.
 const closeGrace = 2 * time.Second
 
-// Leave stops renewing the lease and gives it back, so that it ends at once and not after
-// T. It returns the certificate, or nil if no lease was held or the cluster no longer keeps
-// its certificate.
+// Leave releases the lease, and returns its end record if there is one. A deferred Leave reports a
+// panic as a failure, except in the handlers of servers and in callbacks.
 //
-// If the answer to a registration is missing, Leave gives back that grant too. To find the
-// grant, it may register the id once more, if nobody holds it, for a moment and without a
-// service.
-//
-// If Leave is deferred and runs because of a panic, the lease ends as with [Lease.LeaveFailed],
-// and the reason says where the panic began. The panic continues. It counts even if a caller
-// recovers it later, except in the handlers of HTTP and gRPC servers and in the SDK's callbacks.
-//
-// After an error, the client keeps trying in the background, for up to 24 h or until
-// [Client.Close]. Leave can also be called again, even after Close.
+// If ctx has ended or the cluster is unreachable, Leave returns an error, and the client releases
+// the lease in the background. [Client.Close] waits up to 2 s for that, so call it before you exit.
 func (l *Lease) Leave(ctx context.Context) (*wire.Certificate, error) {
-	l.notePanic()
+	l.notePanic() // it counts even if a caller recovers it later
 	l.cancel(ErrLeft)
 	select {
 	case <-l.Done():
@@ -51,9 +42,8 @@ func (l *Lease) Leave(ctx context.Context) (*wire.Certificate, error) {
 	return certificate, err
 }
 
-// LeaveFailed is [Lease.Leave] for a holder that has failed. The end record then counts as a
-// death, and has the reason. Any text is accepted: see [wire.FitReason]. Every reader of the namespace
-// sees it, so the client cuts the URL in the text of a *url.Error down to its scheme and host.
+// LeaveFailed is [Lease.Leave] for a holder that has failed, which counts as a death. Every reader
+// of the namespace sees the reason.
 func (l *Lease) LeaveFailed(ctx context.Context, reason string) (*wire.Certificate, error) {
 	l.failure.Store(&reason)
 	return l.Leave(ctx)
@@ -226,7 +216,7 @@ type releaseQueue struct {
 	keyed sync.Map
 }
 
-// keyedID names the one epoch for which a Registration.Key stands.
+// keyedID names the one epoch for which a holding.Options.Key stands.
 type keyedID struct{ id, key string }
 
 // add queues a release unless its list is full. If first is true, the caller must work off the queue.
@@ -269,10 +259,10 @@ func (q *releaseQueue) take(n int) ([]unreleased, time.Duration) {
 // called. An earlier registration with that key may have been abandoned, and has the same grant.
 func (q *releaseQueue) protect(l *Lease) (end func()) {
 	reg := l.currentRegistration()
-	if reg.Key == "" {
+	if reg.key() == "" {
 		return func() {}
 	}
-	name := keyedID{reg.ID, reg.Key}
+	name := keyedID{reg.ID, reg.key()}
 	q.keyed.Store(name, l)
 	return func() { q.keyed.CompareAndDelete(name, l) }
 }

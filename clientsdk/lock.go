@@ -19,18 +19,19 @@ import (
 	"github.com/rollcall/rollcall/internal/sdk/bootclock"
 	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/callback"
+	"github.com/rollcall/rollcall/internal/sdk/holding"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 var (
-	// ErrLocked is returned by [Client.TryAcquire] if the caller would have to wait.
+	// ErrLocked is returned by [Client.TryAcquire].
 	ErrLocked = errors.New("the lock is not free")
-	// ErrLockLost says that the holder of a lock must stop, because the cluster has ended its
-	// lease or because the lease could not be renewed in time.
+	// ErrLockLost says that the holder must stop.
 	ErrLockLost = errors.New("the lock is lost")
-	// ErrMaxHold is the reason for ErrLockLost when the time of [LockMaxHold] has passed.
+	// ErrMaxHold comes with ErrLockLost after [LockMaxHold].
 	ErrMaxHold = errors.New("the maximum hold time has passed")
-	// ErrLockNotReleased refuses a caller that would wait forever behind its own client.
+	// ErrLockNotReleased refuses a caller that would wait forever.
 	ErrLockNotReleased = errors.New("this client has lost the lock but not released it, which blocks all waiters: call Lock.Release first, or use Lead")
 
 	errLockReleased = errors.New("the lock was released")
@@ -40,19 +41,14 @@ var (
 // keeps trying in the background.
 const leadReleaseTimeout = 2 * time.Second
 
-// Lead waits for the lock of that name, calls run while it holds the lock, and then releases
-// it. Callers get the lock in the order of their arrival. epoch is a fencing token: it is greater
-// than the epochs of all earlier holders. A name is any text of up to 255 bytes without control
-// characters.
+// Lead elects a leader: it waits for the named lock as [Client.Acquire] does, calls run once, and
+// releases the lock. epoch is a fencing token, greater than those of all earlier holders.
 //
-// The context of run ends with ctx, and when the lock is lost: see [Lock.Context]. run must then
-// return within the stop margin, which is a quarter of the TTL by default.
+// The context of run ends with ctx, or when the lock is lost. run must then return within
+// [LockStopMargin]. Lead returns run's error, which wraps ErrLockLost after a loss, or the error of
+// the wait. To stand for election again, call Lead in a loop while the error is ErrLockLost.
 //
-// Lead calls run at most once, and returns its error. If the lock was lost before run returned,
-// the error wraps ErrLockLost. To stand for election again, call Lead again.
-//
-// If run panics, the lease ends as failed. An error does not count as a failure, since the caller
-// may handle it: to report one, use [Client.Acquire] and [Lock.ReleaseFailed].
+// A panic of run is reported to the cluster as a failure. An error is not.
 func (c *Client) Lead(ctx context.Context, name string, run func(ctx context.Context, epoch uint64) error, options ...LockOption) error {
 	request := newLockRequest(name, false, options)
 	request.scoped = true
@@ -92,28 +88,22 @@ func (c *Client) Lead(ctx context.Context, name string, run func(ctx context.Con
 	}
 }
 
-// Acquire waits for the lock of that name, in the order of arrival. The caller holds the lock
-// until [Lock.Context] ends, and must call [Lock.Release] in any case. The lock is not reentrant.
+// Acquire waits for the named lock in the order of arrival, through any outage. ctx bounds only that
+// wait. Work until [Lock.Context] ends, and always call [Lock.Release]. A name is any text of up to
+// 255 bytes without control characters. Locks are not reentrant.
 //
-// ctx bounds only the waiting. Acquire keeps waiting while the cluster is unreachable, and joins
-// the end of the queue again if its lease expires meanwhile. It fails if ctx ends, if the cluster
-// refuses the request, or with a *LostError if an operator evicts the waiting lease. It fails with
-// ErrLockNotReleased if the client has lost this lock and not released it within the stop margin.
+// Acquire fails if ctx ends, if the cluster refuses the request, or if an operator evicts the waiter.
 func (c *Client) Acquire(ctx context.Context, name string, options ...LockOption) (*Lock, error) {
 	return c.acquire(ctx, context.WithoutCancel(ctx), newLockRequest(name, false, options))
 }
 
-// TryAcquire is [Client.Acquire] without a place in the queue: if the caller would have to
-// wait, the error wraps ErrLocked. It still retries until ctx ends while the cluster is
-// unreachable, overloaded or over a quota.
-//
-// With [LockMinHold] it gives up after half of the hold, or after a second if that is longer, and the
-// error wraps [context.DeadlineExceeded]. Later, another machine may have run the job and released
-// the lock. The other half allows for clocks that differ.
+// TryAcquire is [Client.Acquire] that fails with ErrLocked instead of queueing. It still retries
+// through an outage until ctx ends. With [LockMinHold] it gives up after half of the hold, at least
+// 1 s, because another machine may have run the job by then.
 func (c *Client) TryAcquire(ctx context.Context, name string, options ...LockOption) (*Lock, error) {
 	request := newLockRequest(name, true, options)
 	if request.minHold > 0 {
-		timeout := max(request.minHold/2, time.Second)
+		timeout := max(request.minHold/2, time.Second) // the other half allows for clocks that differ
 		tooLate := fmt.Errorf("gave up after %v, because another machine may have run the job by now: %w", timeout, context.DeadlineExceeded)
 
 		var cancel context.CancelFunc
@@ -123,8 +113,10 @@ func (c *Client) TryAcquire(ctx context.Context, name string, options ...LockOpt
 	return c.acquire(ctx, context.WithoutCancel(ctx), request)
 }
 
-// Lock is a lock that the caller has acquired. It is safe for concurrent use.
+// Lock is an acquired lock. It is safe for concurrent use.
 type Lock struct {
+	lockShared
+
 	lease    *Lease
 	name     string
 	epoch    uint64
@@ -147,6 +139,7 @@ type lockLoss struct {
 // newLock returns the lock that a lease holds. Its context derives from parent.
 func newLock(parent context.Context, lease *Lease) *Lock {
 	l := &Lock{lease: lease, name: lease.lock.name, epoch: lease.currentHold().epoch, margin: lease.lock.stopMargin(lease.TTL())}
+	l.lockShared = private.NewField[holding.Hold](lockInternals{l})
 	l.acquired = lease.client.clock.Now()
 	l.ctx, l.stop = context.WithCancelCause(parent)
 	if !lease.client.spawn(l.guard) {
@@ -155,16 +148,9 @@ func newLock(parent context.Context, lease *Lease) *Lock {
 	return l
 }
 
-// Context returns a context that ends when the holder must stop working:
-//
-//   - when no more than the stop margin is left before the lease can expire, by this machine's
-//     clock and whether or not the cluster can be reached;
-//   - when the client learns that the cluster has ended the lease, or is closed;
-//   - when [LockHealth] or [LockMaxHold] takes the lock away;
-//   - when Release is called.
-//
-// In all but the last case, [context.Cause] wraps ErrLockLost. The Err method reads the clock, so
-// it is right even at the instant at which a paused process resumes.
+// Context ends at Release, or when the lock is lost: its renewals fail until the stop margin begins,
+// the cluster has ended it, or the client is closed. [context.Cause] then wraps ErrLockLost. The Err
+// method reads the clock, so it is right even just after a pause of the process.
 func (l *Lock) Context() context.Context { return lockContext{l.ctx, l} }
 
 type lockContext struct {
@@ -179,34 +165,15 @@ func (c lockContext) Err() error {
 	return c.Context.Err()
 }
 
-// Epoch returns the fencing token, which is greater than the epochs of all earlier holders. It
-// never changes.
+// Epoch returns the fencing token, which is greater than those of all earlier holders.
 func (l *Lock) Epoch() uint64 { return l.epoch }
 
-// ID returns the id of the holder's lease, by which others see it and operators can evict it.
+// ID returns the id of the holder's lease.
 func (l *Lock) ID() string { return l.lease.ID() }
 
-// TTL returns the TTL that the cluster has granted.
-func (l *Lock) TTL() time.Duration { return l.lease.TTL() }
-
-// Remaining returns for how long nobody else can get this holder's slot, even if no further
-// renewal is acknowledged. On Linux, the time in which the machine sleeps counts too.
-func (l *Lock) Remaining() time.Duration {
-	h := l.lease.currentHold()
-	if h.lost != nil && (h.lost.cause == wire.CauseEvicted || h.lost.cause == wire.CauseReplaced) && !l.released.Load() {
-		h.ended = false // the cluster blocks the slot
-	}
-	return h.remaining(l.lease.client.clock)
-}
-
-// Release ends the lock's context and hands the lock to the next waiter, so call it only when
-// the work has stopped. Until then the client renews the lease, even after the context has ended;
-// see [LockHealth] for work that may hang.
-//
-// Release returns nil if the lock was lost or released before. After an error, the client keeps
-// trying in the background, as for [Lease.Leave].
-//
-// Release reports no failure, even during a panic, because a caller may recover it. [Client.Lead] does.
+// Release hands the lock on, so call it when the work has stopped. Until then the client renews the
+// lock, even after its context has ended. Release may be repeated, finishes in the background as
+// [Lease.Leave] does, and reports no panic.
 func (l *Lock) Release(ctx context.Context) error {
 	if !l.finishWork(ctx) {
 		return fmt.Errorf("release lock %s after its minimum hold: %w", l.name, context.Cause(ctx))
@@ -246,8 +213,7 @@ func (l *Lock) awaitMinHold(ctx context.Context) bool {
 	return true
 }
 
-// ReleaseFailed is [Lock.Release] for a holder whose work has failed. See [Lease.LeaveFailed].
-// If the report is refused, as by a proxy, it releases the lock without it.
+// ReleaseFailed is [Lock.Release] that reports a failure, as [Lease.LeaveFailed] does.
 func (l *Lock) ReleaseFailed(ctx context.Context, reason string) error {
 	l.lease.failure.Store(&reason)
 	return l.Release(ctx)
@@ -275,7 +241,7 @@ func (l *Lock) checkHealth(ctx context.Context) error {
 // guard ends the lock's context in time. Timers stand still while the machine sleeps, so it
 // also reads the clock now and then.
 func (l *Lock) guard() {
-	every := pace{l.TTL()}.clockCheck()
+	every := pace{l.lease.TTL()}.clockCheck()
 	timer := time.NewTimer(every)
 	defer timer.Stop()
 	stopped := l.ctx.Done()
@@ -316,7 +282,7 @@ func (l *Lock) check() (time.Duration, error) {
 		return left, nil
 	}
 	why := fmt.Errorf("no renewal was acknowledged for %v", (h.ttl - l.margin).Round(time.Millisecond))
-	switch last := l.lease.Status().Err; {
+	switch last := l.lease.currentStatus().Err; {
 	case h.lost != nil:
 		why = h.lost
 	case errors.As(last, new(*UnwellError)):
@@ -352,48 +318,38 @@ func (l *Lock) lose(why error) error {
 // LockOption changes how a lock is acquired and held.
 type LockOption func(*lockRequest)
 
-// LockTTL sets the TTL of the lock's lease, 10 s by default. A holder that crashes blocks the
-// lock for that long. A shorter TTL makes shorter network faults cost the lock.
+// LockTTL sets how long a crashed holder blocks the lock (default 10 s). With a shorter TTL, shorter
+// network faults cost the lock.
 func LockTTL(ttl time.Duration) LockOption { return func(r *lockRequest) { r.reg.TTL = ttl } }
 
-// LockLimit lets up to n callers hold the lock at once, 1 by default and 1,000 at most. If callers
-// name different limits, the lowest limit among the holders applies.
+// LockLimit allows n holders at once (default 1, at most 1,000). The lowest limit among them applies.
 func LockLimit(n int) LockOption { return func(r *lockRequest) { r.limit = n } }
 
 // LockAddress tells others where to reach the holder, like Registration.Address.
 func LockAddress(address string) LockOption { return func(r *lockRequest) { r.reg.Address = address } }
 
-// LockMeta attaches meta to the lock's lease, for others to read.
+// LockMeta attaches meta for others to read.
 func LockMeta(meta map[string]string) LockOption { return func(r *lockRequest) { r.reg.Meta = meta } }
 
-// LockStopMargin sets how long the holder has to stop: its context ends that long before the lease
-// can expire. The default is a quarter of the TTL, and the maximum is half of it. A longer margin
-// leaves less time to retry a renewal, so raise the TTL with it.
+// LockStopMargin sets how long before a possible expiry the holder's context ends. The default is a
+// quarter of the TTL, and the maximum half.
 func LockStopMargin(d time.Duration) LockOption { return func(r *lockRequest) { r.margin = d } }
 
-// LockHealth takes the lock from a holder that hangs. While the lock is held, check is called
-// before every renewal, and must return within a sixth of the TTL. No renewal is sent while it
-// fails. If that lasts until the stop margin begins, the lock is lost with an *UnwellError.
-//
-// Go cannot kill hung work, so the lease is then left to expire. If the work stops, its release
-// hands the lock on sooner, and counts as a failure. [Client.Close] does not wait for a hung check.
+// LockHealth takes the lock from a holder that hangs. check works like Registration.Health. If it
+// fails until the stop margin begins, the lock is lost with an *UnwellError, and passes on even
+// without a Release.
 func LockHealth(check func(context.Context) error) LockOption {
 	return func(r *lockRequest) { r.health = check }
 }
 
-// LockMaxHold limits how long the holder may work. After d, the lock is lost with ErrMaxHold, and
-// its lease is left to expire as for [LockHealth]. 0 means no limit.
+// LockMaxHold takes the lock away after d, as [LockHealth] does, with ErrMaxHold.
 func LockMaxHold(d time.Duration) LockOption { return func(r *lockRequest) { r.maxHold = d } }
 
-// LockMinHold keeps the lock until d after it was acquired, so that a machine whose timer fires a
-// little later does not run a short job again. [Lock.Release] and [Client.Lead] wait that long.
-// If their context ends first, the client waits in the background, but not beyond [Client.Close].
-// Use it with [Client.TryAcquire], which then retries for only half of d.
+// LockMinHold keeps the lock for at least d, so that a machine whose timer fires later does not run a
+// short job again. Release and Lead wait that long. Use it with [Client.TryAcquire].
 func LockMinHold(d time.Duration) LockOption { return func(r *lockRequest) { r.minHold = d } }
 
-// LockPerRequest marks a lock that guards one request, order or file, and that nobody may take again.
-// It gets no metrics and no incident of its own. If holders die or fail, their host gets one warning,
-// which ends by itself. The lock excludes callers with and without the option alike.
+// LockPerRequest marks a lock for one request, order or file. It gets no metrics or incidents of its own.
 func LockPerRequest() LockOption { return func(r *lockRequest) { r.perRequest = true } }
 
 // lockRequest says for which lock a lease contends. The zero value is for none.
@@ -453,7 +409,7 @@ func (r *lockRequest) checkMargin(ttl time.Duration) error {
 // stopMargin returns the margin for a lease of that TTL.
 func (r *lockRequest) stopMargin(ttl time.Duration) time.Duration { return cmp.Or(r.margin, ttl/4) }
 
-// LockState returns who holds a lock, and the first 100 who wait for it.
+// LockState returns the holders of a lock, and its first 100 waiters.
 func (c *Client) LockState(ctx context.Context, name string, how ...ReadOption) (*wire.Lock, error) {
 	return c.readLock(ctx, name, url.Values{}, how)
 }
@@ -465,11 +421,8 @@ func (c *Client) readLock(ctx context.Context, name string, query url.Values, ho
 	return readJSON[wire.Lock](ctx, c, wire.PathLocks+"/"+url.PathEscape(lockname.Key(name)), query, how)
 }
 
-// WatchLock delivers the state of a lock, and then the newest state after each change. It skips
-// states that come and go while the caller is busy, and never goes back to an older one. It keeps
-// trying while the cluster is unreachable or has no quorum, so a holder that it has delivered may
-// have stopped. The last value has the error that ended the watch:
-// the cause of ctx's end, or a refusal that no retry can change.
+// WatchLock yields the state of a lock, and then the newest state after each change. It retries through
+// outages, during which a holder may have stopped. It ends with an error: ctx's, or a refusal.
 func (c *Client) WatchLock(ctx context.Context, name string) iter.Seq2[*wire.Lock, error] {
 	return stream(ctx, c, func(ctx context.Context, yield func(*wire.Lock) bool) error {
 		var from Origin
@@ -495,11 +448,4 @@ func (c *Client) WatchLock(ctx context.Context, name string) iter.Seq2[*wire.Loc
 			query.Set(transport.ParamWait, strconv.FormatInt(wire.DefaultWait.Milliseconds(), 10))
 		}
 	})
-}
-
-// Locks returns the locks that have holders, waiters or blocked slots, by name.
-func (c *Client) Locks(ctx context.Context, how ...ReadOption) ([]wire.LockSummary, error) {
-	return call.Collect(readPages(ctx, c, wire.PathLocks, Query{}, how, func(p *wire.LocksPage) ([]wire.LockSummary, string) {
-		return p.Locks, p.NextCursor
-	}))
 }

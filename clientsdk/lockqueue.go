@@ -126,7 +126,7 @@ func (w *lockWaiter) wait(caller context.Context) (err error) {
 		// A waiter whose renewals fail would otherwise get a lock that it has to give up at once.
 		err = l.awaitValid(ctx, l.lock.stopMargin(l.TTL())+l.TTL()/12)
 	}
-	if last := cmp.Or(w.failure, l.Status().Err, w.backlog()); err != nil && caller.Err() != nil && last != nil {
+	if last := cmp.Or(w.failure, l.currentStatus().Err, w.backlog()); err != nil && caller.Err() != nil && last != nil {
 		err = fmt.Errorf("%w (%w)", context.Cause(caller), last)
 	}
 	return err

@@ -30,5 +30,5 @@ func (b *inbox) pollWait() time.Duration {
 // maySkipCheck reports whether an inbox that has waited for a push in vain can do without a request,
 // which would need a connection of its own. If a push is lost, the next heartbeat reports pending mail.
 func (b *inbox) maySkipCheck() bool {
-	return b.client.config.LowTraffic && b.knowsEnd() && b.lease.Pending() == 0
+	return b.client.config.LowTraffic && b.knowsEnd() && b.lease.pendingMail() == 0
 }

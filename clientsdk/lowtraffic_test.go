@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/sdk/call"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 const meteredTTL = 5 * time.Minute
@@ -156,7 +157,7 @@ func TestLowTrafficLeavesFrozenNodes(t *testing.T) {
 					d.lease.keeper.Endpoints.Position.Store(heartbeatsAt)
 
 					b.node("n1", func(n *modelNode) { n.silent = true })
-					d.wantMailWithin(t, max(ttl/2, 20*time.Second)+DefaultRequestTimeout)
+					d.wantMailWithin(t, max(ttl/2, 20*time.Second)+transport.DefaultRequestTimeout)
 					d.wantLeaseKept(t)
 
 					b.node("n2", func(n *modelNode) { n.silent = true })
@@ -188,7 +189,7 @@ func TestLowTrafficPollDoesNotHoldUpTheNextLink(t *testing.T) {
 		b.node("n1", func(n *modelNode) { n.silent = true })
 		_ = s.last().ws.NetConn().Close()
 		pass(time.Second)
-		d.wantMailWithin(t, 20*time.Second+DefaultRequestTimeout)
+		d.wantMailWithin(t, 20*time.Second+transport.DefaultRequestTimeout)
 	})
 }
 

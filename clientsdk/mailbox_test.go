@@ -143,7 +143,7 @@ func TestAPollIsNoRoundTrip(t *testing.T) {
 		if _, err := b.client.messages(t.Context(), "a", call.MessagesQuery{Wait: time.Minute}); err != nil {
 			t.Fatal(err)
 		}
-		if q := b.client.Quality(); q.Samples != 0 {
+		if q := b.client.meter.quality(); q.Samples != 0 {
 			t.Errorf("%+v", q)
 		}
 	})

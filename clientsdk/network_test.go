@@ -138,7 +138,7 @@ func TestTryHasItsTime(t *testing.T) {
 	if !transport.IsUnreachable(err) || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v", err)
 	}
-	if q := c.Quality(); q.Samples != 3 || q.Consecutive != 3 || q.Level != Warning {
+	if q := c.meter.quality(); q.Samples != 3 || q.Consecutive != 3 || q.Level != Warning {
 		t.Errorf("after three silent tries: %+v", q)
 	}
 }

@@ -4,12 +4,14 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/hostname"
 )
 
 func TestReportRunRepeatsTheSameReport(t *testing.T) {
@@ -23,7 +25,7 @@ func TestReportRunRepeatsTheSameReport(t *testing.T) {
 	c := openClient(t, Config{Endpoints: []string{node.Host}, Namespace: "ops"})
 	o := PingOptions{Schedule: "@daily", TZ: "UTC", Grace: time.Second, MaxDuration: time.Minute}
 	job := orPanic(c.ReportRun(t.Context(), "job", o, wire.RunReport{ID: "r1", Start: true}))
-	const want = `/v1/jobs/job/runs?grace=1s&max_duration=1m0s&ns=ops&schedule=%40daily&tz=UTC {"id":"r1","start":true}`
+	want := `/v1/jobs/job/runs?grace=1s&max_duration=1m0s&ns=ops&schedule=%40daily&tz=UTC {"id":"r1","start":true,"host":"` + hostname.Name() + `"}`
 	if job.State != wire.JobRunning || !slices.Equal(asked.all(), []string{want, want}) {
 		t.Errorf("asked %q, got %+v", asked.all(), job)
 	}
@@ -54,9 +56,14 @@ func TestPingSendsOnlyWhatIsSet(t *testing.T) {
 	if _, err := c.Ping(t.Context(), "", PingOptions{}); !errors.Is(err, wire.CodeInvalidRequest) {
 		t.Errorf("without an id: %v", err)
 	}
+
 	const post = "POST /v1/leases/job/ping?"
+	host := "meta.rollcall_host=" + url.QueryEscape(hostname.Name())
 	if want := []string{
-		post + "ns=ops", post + "ns=ops", post + "address=db&meta.k=&ns=ops&port=22&service=cron&tag=a&tag=b&ttl=25h0m0s", post + "failed=true&ns=ops&reason=disk%20full&tag=",
+		post + host + "&ns=ops",
+		post + host + "&ns=ops",
+		post + "address=db&meta.k=&" + host + "&ns=ops&port=22&service=cron&tag=a&tag=b&ttl=25h0m0s",
+		post + "failed=true&" + host + "&ns=ops&reason=disk%20full&tag=",
 	}; !slices.Equal(asked.all(), want) {
 		t.Errorf("asked %q", asked.all())
 	}

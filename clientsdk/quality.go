@@ -25,30 +25,28 @@ func (l Level) String() string { return levelNames[l] }
 // that is five and a half minutes.
 const windowSize = 100
 
-// Quality has the statistics of the last 100 tries.
+// Quality has the statistics of a lease's last 100 requests.
 type Quality struct {
 	Level       Level
-	Samples     int           // tries that the statistics cover, at most 100
-	Failures    int           // tries without a usable answer
-	Loss        float64       // Failures / Samples, 0 to 1
-	Consecutive int           // failures in a row, up to the last try
-	Mean        time.Duration // of the successful round trips
-	P95         time.Duration // 95th percentile of the successful round trips (nearest rank)
-	Jitter      time.Duration // variation between successive round trips (RFC 3550, section 6.4.1)
+	Samples     int
+	Failures    int
+	Loss        float64 // Failures / Samples
+	Consecutive int     // failures in a row
+
+	Mean, P95, Jitter time.Duration // of the successful round trips
 }
 
-// Thresholds are the values at which a level begins; one of them is enough. The level ends
-// when all values are below 80 % of the thresholds.
+// Thresholds start a Level when one is reached. It ends when all values are below 80 % of them.
 type Thresholds struct {
-	P95      time.Duration // counts only after 20 successful round trips
-	Loss     float64       // failures among the last 100 tries, divided by 100 even if there were fewer, so that one failure of a few tries does not count much
-	Failures int           // failures in a row
+	P95      time.Duration // counts after 20 round trips
+	Loss     float64       // failures divided by 100, even with fewer samples
+	Failures int           // in a row
 }
 
 // The thresholds that are used if Config sets none.
 var (
-	DefaultWarning  = Thresholds{P95: 200 * time.Millisecond, Loss: 0.02, Failures: 3}
-	DefaultCritical = Thresholds{P95: 500 * time.Millisecond, Loss: 0.05, Failures: 5}
+	defaultWarning  = Thresholds{P95: 200 * time.Millisecond, Loss: 0.02, Failures: 3}
+	defaultCritical = Thresholds{P95: 500 * time.Millisecond, Loss: 0.05, Failures: 5}
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 )
 
 func TestMeterSums(t *testing.T) {
-	m := newMeter(DefaultWarning, DefaultCritical)
+	m := newMeter(defaultWarning, defaultCritical)
 	for i := range 20 {
 		m.AddTry(time.Duration(i+1)*time.Millisecond, false)
 	}
@@ -29,7 +29,7 @@ func TestMeterSums(t *testing.T) {
 }
 
 func TestMeterForgets(t *testing.T) {
-	m := newMeter(DefaultWarning, DefaultCritical)
+	m := newMeter(defaultWarning, defaultCritical)
 	for range windowSize {
 		m.AddTry(0, true)
 	}
@@ -42,7 +42,7 @@ func TestMeterForgets(t *testing.T) {
 }
 
 func TestJitterIsThatOfRFC3550(t *testing.T) {
-	m := newMeter(DefaultWarning, DefaultCritical)
+	m := newMeter(defaultWarning, defaultCritical)
 	rtts := []float64{10, 14, 6, 6, 20}
 	want := 0.0
 	for i, rtt := range rtts {
@@ -86,7 +86,7 @@ func TestThresholds(t *testing.T) {
 		{"twenty are", Quality{Samples: 20, P95: time.Second}, Good, Critical},
 	}
 	for _, c := range cases {
-		if got := gradeQuality(c.q, c.last, DefaultWarning, DefaultCritical); got != c.want {
+		if got := gradeQuality(c.q, c.last, defaultWarning, defaultCritical); got != c.want {
 			t.Errorf("%s: %v after %v, want %v", c.name, got, c.last, c.want)
 		}
 	}
@@ -113,7 +113,7 @@ func TestOnQualityIsCalledAtTheEdges(t *testing.T) {
 		if !slices.Equal(levels, []Level{Warning, Critical, Good}) {
 			t.Errorf("levels %v, want warning, critical, good, each once", levels)
 		}
-		if q := l.Quality(); q.Mean != time.Millisecond || q.P95 != time.Millisecond || q.Level != Good {
+		if q := l.meter.quality(); q.Mean != time.Millisecond || q.P95 != time.Millisecond || q.Level != Good {
 			t.Errorf("in the end %+v", q)
 		}
 	})
@@ -133,7 +133,7 @@ func TestOnQualityHearsOfFailuresInARow(t *testing.T) {
 		if got[0].Failures != 2 && got[0].Consecutive != 3 || got[1].Consecutive != 5 {
 			t.Errorf("at the edges %+v", got)
 		}
-		if client := b.client.Quality(); client.Consecutive < 5 || client.Level != Critical || l.Quality().Level != Critical {
+		if client := b.client.meter.quality(); client.Consecutive < 5 || client.Level != Critical || l.meter.quality().Level != Critical {
 			t.Errorf("the client's own: %+v", client)
 		}
 	})

@@ -62,7 +62,7 @@ func TestTwoRefusalsCostNoLease(t *testing.T) {
 			g.left.Store(2)
 			for range 60 {
 				if pass(time.Second); !l.Valid() {
-					t.Fatalf("%s: %v", code, l.Status())
+					t.Fatalf("%s: %v", code, l.currentStatus())
 				}
 			}
 			if log := g.log.all(); len(log) != 1 || !strings.Contains(log[0], string(code)) {
@@ -107,7 +107,7 @@ func TestReadersEndOnlyIfTheyAreDeniedAgainAndAgain(t *testing.T) {
 		}
 		g.left.Store(1e6)
 		if a, b := <-inbox, <-watch; !IsDenied(a) || !IsDenied(b) || done(l) {
-			t.Errorf("inbox: %v, watch: %v, lease: %v", a, b, l.Status())
+			t.Errorf("inbox: %v, watch: %v, lease: %v", a, b, l.currentStatus())
 		}
 	})
 }
@@ -126,7 +126,7 @@ func TestLoopsWaitQuietlyForANewToken(t *testing.T) {
 			rewriteFile(t, file, "new")
 			pass(time.Minute)
 			if !l.Valid() || len(inbox)+len(watch) > 0 {
-				t.Errorf("%s: %v, %d readers ended", code, l.Status(), len(inbox)+len(watch))
+				t.Errorf("%s: %v, %d readers ended", code, l.currentStatus(), len(inbox)+len(watch))
 			}
 		})
 	}
@@ -158,7 +158,7 @@ func TestASessionMovesToTheNewToken(t *testing.T) {
 		rewriteFile(t, file, "new")
 		pass(2 * testTTL)
 		if link := b.client.transport.CurrentLink(); link == nil || link == first || !l.Valid() || l.Epoch() != epoch {
-			t.Errorf("the session did not move with its lease: %v", l.Status())
+			t.Errorf("the session did not move with its lease: %v", l.currentStatus())
 		}
 	})
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sdk/holding"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 )
 
 // outage makes all nodes fail while during runs. As in a real cluster, the leases do not age
@@ -110,7 +112,8 @@ func TestReleasesAvoidANodeThatStaysFrozen(t *testing.T) {
 // A Key stands for one epoch, so the release of the abandoned attempt would end its successor for good.
 func TestAPendingReleaseSparesARegistrationWithTheSameKey(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
-		reg := Registration{ID: "web-1", TTL: testTTL, Key: "stored"}
+		reg := Registration{ID: "web-1", TTL: testTTL}
+		private.Set(&reg, holding.Options{Key: "stored"})
 		var l *Lease
 		b.outage(modelNode{silent: true}, func() {
 			ctx, cancel := context.WithTimeout(t.Context(), testTTL)

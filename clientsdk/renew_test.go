@@ -22,8 +22,8 @@ func TestRegisterKeepsAliveForHours(t *testing.T) {
 		l := b.register(t, nil)
 		epoch := l.Epoch()
 		pass(6 * time.Hour)
-		if !l.Valid() || l.Epoch() != epoch || l.Status().State != Connected {
-			t.Fatalf("after six quiet hours: valid %v, epoch %d (was %d), %v", l.Valid(), l.Epoch(), epoch, l.Status())
+		if !l.Valid() || l.Epoch() != epoch || l.currentStatus().State != Connected {
+			t.Fatalf("after six quiet hours: valid %v, epoch %d (was %d), %v", l.Valid(), l.Epoch(), epoch, l.currentStatus())
 		}
 		beats := len(b.record("POST"))
 		if want := int(6 * time.Hour / (testTTL / 3 * 95 / 100)); beats < want*98/100 || beats > want*102/100 {
@@ -115,13 +115,13 @@ func TestRegisterOutlastsEverythingElse(t *testing.T) {
 				b.all(fault.begin)
 				l := b.client.Start(t.Context(), Registration{ID: "web-1", TTL: testTTL})
 				pass(outage)
-				if s := l.Status(); done(l) || s.State != Connecting || s.Err == nil || l.Valid() || l.Epoch() != 0 {
+				if s := l.currentStatus(); done(l) || s.State != Connecting || s.Err == nil || l.Valid() || l.Epoch() != 0 {
 					t.Fatalf("after %v: %v, valid %v, epoch %d", outage, s, l.Valid(), l.Epoch())
 				}
 				b.all(fault.end)
 				pass(10 * time.Second)
-				if !l.Valid() || l.Status().State != Connected {
-					t.Fatalf("10 s after it ended: %v, valid %v", l.Status(), l.Valid())
+				if !l.Valid() || l.currentStatus().State != Connected {
+					t.Fatalf("10 s after it ended: %v, valid %v", l.currentStatus(), l.Valid())
 				}
 			})
 		})
@@ -148,8 +148,8 @@ func TestHeartbeatOutlastsEverything(t *testing.T) {
 			first := l.Epoch()
 			b.all(func(n *modelNode) { n.script = slices.Repeat([]answer{a}, 1e5) })
 			pass(20 * time.Minute)
-			if done(l) || l.Valid() || l.Epoch() != first || l.Status().State != Reconnecting {
-				t.Fatalf("%v: valid %v, epoch %d (was %d), %v", a, l.Valid(), l.Epoch(), first, l.Status())
+			if done(l) || l.Valid() || l.Epoch() != first || l.currentStatus().State != Reconnecting {
+				t.Fatalf("%v: valid %v, epoch %d (was %d), %v", a, l.Valid(), l.Epoch(), first, l.currentStatus())
 			}
 			if len(lost.all()) != 0 {
 				t.Errorf("%v: lost without a word of the cluster's: %v", a, lost.all())
@@ -157,7 +157,7 @@ func TestHeartbeatOutlastsEverything(t *testing.T) {
 			b.all(clearScript)
 			pass(testTTL)
 			if !l.Valid() || l.Epoch() <= first || len(lost.all()) != 1 {
-				t.Errorf("%v: not taken up again: %v, lost %v", a, l.Status(), lost.all())
+				t.Errorf("%v: not taken up again: %v, lost %v", a, l.currentStatus(), lost.all())
 			}
 		})
 	}
@@ -230,7 +230,7 @@ func TestOneNodeOfThreeCarriesTheLease(t *testing.T) {
 				for range 20 {
 					pass(time.Second)
 					if !l.Valid() {
-						t.Fatalf("round %d: invalid while a node answers: %v", round, l.Status())
+						t.Fatalf("round %d: invalid while a node answers: %v", round, l.currentStatus())
 					}
 				}
 			}
@@ -272,8 +272,8 @@ func TestHeartbeatFindsTheSeq(t *testing.T) {
 			b.with(func(c *cluster) { c.leases["web-1"].seq = seqs[1] })
 			for range 100 {
 				pass(testTTL / 10)
-				if lease := b.lease("web-1"); !lease.live || lease.epoch != epoch || lease.deadline.Before(l.Deadline()) || !l.Valid() {
-					t.Fatalf("%s: the holder counts to %v, the cluster has %+v", name, l.Deadline(), lease)
+				if lease := b.lease("web-1"); !lease.live || lease.epoch != epoch || lease.deadline.Before(l.deadline()) || !l.Valid() {
+					t.Fatalf("%s: the holder counts to %v, the cluster has %+v", name, l.deadline(), lease)
 				}
 			}
 		})
@@ -344,8 +344,8 @@ func TestLossesThatEndIt(t *testing.T) {
 			if !done(l) || !ok || gone.cause != cause || !gone.Final {
 				t.Fatalf("%s: done %v, error %v", cause, done(l), l.Err())
 			}
-			if l.Valid() || l.Epoch() != 0 || l.Status().State != Disconnected {
-				t.Errorf("%s: valid %v, epoch %d, %v", cause, l.Valid(), l.Epoch(), l.Status())
+			if l.Valid() || l.Epoch() != 0 || l.currentStatus().State != Disconnected {
+				t.Errorf("%s: valid %v, epoch %d, %v", cause, l.Valid(), l.Epoch(), l.currentStatus())
 			}
 			if len(lost.all()) != 1 {
 				t.Errorf("%s: reported %v", cause, lost.all())
@@ -459,7 +459,7 @@ func TestALastTryBypassesTheSessionBehindOneAddress(t *testing.T) {
 		b.node("n1", func(n *modelNode) { n.silent = false })
 		pass(testTTL/4 - time.Millisecond)
 
-		if left := l.Remaining(); left < testTTL/2 {
+		if left := l.remaining(); left < testTTL/2 {
 			t.Errorf("the lease was not renewed in time: %v left", left)
 		}
 	})

@@ -205,7 +205,7 @@ func (r *renewer) start(group []*keeper) {
 		h := k.lease.currentHold()
 		s.beats = append(s.beats, &beat{BeatResult: BeatResult{ID: h.id, Epoch: h.epoch, Seq: k.seq + 1}, ttl: h.ttl, keeper: k})
 		k.parking.sending, k.checked, k.sendSingly = s, false, false
-		routine = routine && k.next.routine && k.lease.Status().State == Connected
+		routine = routine && k.next.routine && k.lease.currentStatus().State == Connected
 	}
 
 	s.client, s.owner, s.pace, s.single = r.client, s, s.beats[0].keeper.pace, len(s.beats) == 1
@@ -322,7 +322,7 @@ func (s *leaseRenewal) receive(results []beat, reply transport.Reply, err error)
 			k.trips.add(reply.RTT)
 			k.lease.applyRenewal(b, reply)
 		}
-		// The transport has counted one try. Counting the others lets Client.Quality recover as fast as without batches.
+		// The transport has counted one try. Counting the others lets the client's statistics recover as fast as without batches.
 		if renewed && i > 0 {
 			s.client.meter.AddTry(reply.RTT, false)
 		}

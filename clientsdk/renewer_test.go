@@ -55,8 +55,8 @@ func (b *bench) wantValid(t *testing.T, leases []*Lease, d time.Duration) {
 		for _, l := range leases {
 			var left time.Duration
 			b.with(func(c *cluster) { left = c.leases[l.ID()].deadline.Sub(c.now()) })
-			if !l.Valid() || l.Remaining() > left {
-				t.Fatalf("%s has %v left, and %v in the cluster: %+v", l.ID(), l.Remaining(), left, l.Status())
+			if !l.Valid() || l.remaining() > left {
+				t.Fatalf("%s has %v left, and %v in the cluster: %+v", l.ID(), l.remaining(), left, l.currentStatus())
 			}
 		}
 	}
@@ -80,8 +80,8 @@ func TestLeasesThatAreDueTogetherShareARequest(t *testing.T) {
 		}
 
 		for _, l := range leases {
-			if q, seq := l.Quality(), b.lease(l.ID()).seq; q.Samples != 7 || seq != 6 || l.Pending() != 1 {
-				t.Fatalf("%s has seq %d, %d pending messages and %+v", l.ID(), seq, l.Pending(), q)
+			if q, seq := l.meter.quality(), b.lease(l.ID()).seq; q.Samples != 7 || seq != 6 || l.pendingMail() != 1 {
+				t.Fatalf("%s has seq %d, %d pending messages and %+v", l.ID(), seq, l.pendingMail(), q)
 			}
 		}
 	})
@@ -197,7 +197,7 @@ func TestBatchesSurviveTwoFailedNodes(t *testing.T) {
 // failedTries returns the sum of the failures in the statistics of the leases.
 func failedTries(leases []*Lease) (n int) {
 	for _, l := range leases {
-		n += l.Quality().Failures
+		n += l.meter.quality().Failures
 	}
 	return n
 }
@@ -226,13 +226,13 @@ func TestTheClientsQualityRecoversAsFastWithBatches(t *testing.T) {
 		pass(testTTL / 2)
 
 		b.all(func(n *modelNode) { n.noLeader = true })
-		for leases[0].Status().State != Reconnecting {
+		for leases[0].currentStatus().State != Reconnecting {
 			pass(testTTL / 100)
 		}
 		b.all(func(n *modelNode) { n.noLeader = false })
 
 		b.wantValid(t, leases, testTTL)
-		if q := b.client.Quality(); q.Level != Good || q.Failures > 0 {
+		if q := b.client.meter.quality(); q.Level != Good || q.Failures > 0 {
 			t.Errorf("after 100 renewals the client has %+v", q)
 		}
 	})
@@ -266,14 +266,14 @@ func TestAResponseAfterTheLastTryOfABatchConnectsItsLeases(t *testing.T) {
 			return b.cluster.RoundTrip(req)
 		}
 		b.route.RoundTripper = filter
-		for leases[0].Status().State != Reconnecting {
+		for leases[0].currentStatus().State != Reconnecting {
 			pass(testTTL / 1000)
 		}
 
 		close(release)
 		pass(testTTL / 1000)
 		for _, l := range leases {
-			if s := l.Status(); s.State != Connected || filter.batches.Load() != heartbeatTries {
+			if s := l.currentStatus(); s.State != Connected || filter.batches.Load() != heartbeatTries {
 				t.Fatalf("%s has %+v after %d tries", l.ID(), s, filter.batches.Load())
 			}
 		}
@@ -356,8 +356,8 @@ func TestLeasesAreRenewedSinglyAfterAFailedBatch(t *testing.T) {
 					filter := &batchFilter{cluster: b.cluster, respond: c.respond}
 					b.route.RoundTripper = filter
 					b.wantValid(t, leases, 8*testTTL)
-					if n := filter.batches.Load(); n == 0 || n > c.batches || lines.String() != "" || leases[0].Quality().Failures > 0 {
-						t.Errorf("%d batches were tried; %+v; log %q", n, leases[0].Quality(), lines.String())
+					if n := filter.batches.Load(); n == 0 || n > c.batches || lines.String() != "" || leases[0].meter.quality().Failures > 0 {
+						t.Errorf("%d batches were tried; %+v; log %q", n, leases[0].meter.quality(), lines.String())
 					}
 				})
 			})
@@ -469,7 +469,7 @@ func TestAShortLeaseDoesNotHurryLongOnes(t *testing.T) {
 		pass(5 * time.Second)
 
 		for _, l := range long {
-			if q := l.Quality(); q.Failures > 0 || q.Samples != 3 {
+			if q := l.meter.quality(); q.Failures > 0 || q.Samples != 3 {
 				t.Fatalf("%s has %+v", l.ID(), q)
 			}
 		}
@@ -512,8 +512,8 @@ func TestAStaleSeqDoesNotHoldUpItsBatch(t *testing.T) {
 		b.with(func(c *cluster) { c.leases["l0"].seq = 40 })
 		b.wantValid(t, leases, testTTL/2)
 
-		if batches, _ := b.renewals(nil); batches != 1 || leases[1].Quality().Samples != 2 || b.lease("l0").seq != 41 {
-			t.Errorf("%d batches were sent; the lease has seq %d, and its neighbor %+v", batches, b.lease("l0").seq, leases[1].Quality())
+		if batches, _ := b.renewals(nil); batches != 1 || leases[1].meter.quality().Samples != 2 || b.lease("l0").seq != 41 {
+			t.Errorf("%d batches were sent; the lease has seq %d, and its neighbor %+v", batches, b.lease("l0").seq, leases[1].meter.quality())
 		}
 	})
 }
@@ -538,7 +538,7 @@ func TestABatchKeepsThePatienceOfASlowLinkWhenALeaseEnds(t *testing.T) {
 		leases[0].markEnded(nil)
 		leases[0].cancel(ErrLeft)
 		pass(testTTL / 3)
-		if q := leases[1].Quality(); q.Failures > 0 || q.P95 != lag {
+		if q := leases[1].meter.quality(); q.Failures > 0 || q.P95 != lag {
 			t.Errorf("the second try should have succeeded in time: %+v", q)
 		}
 	})

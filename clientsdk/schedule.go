@@ -59,7 +59,7 @@ func (k *keeper) nextAfter(ctx context.Context, err error, taken time.Duration) 
 // pauseAskedBy returns the Retry-After of a refused heartbeat. While the lease is valid, that
 // is cut to a third of what is left of T, so that waiting never costs the lease.
 func (k *keeper) pauseAskedBy(err error) time.Duration {
-	if left := k.lease.Remaining(); left > 0 {
+	if left := k.lease.remaining(); left > 0 {
 		return min(transport.RetryAfter(err), left/3)
 	}
 	return transport.RetryAfter(err)
@@ -81,7 +81,7 @@ func (k *keeper) isRoutine() bool { return k.next.routine && -k.untilHeartbeat()
 // patience returns how long a node has to respond to a heartbeat before the next one is asked. direct says
 // that the try does not use the session.
 func (k *keeper) patience(direct bool) time.Duration {
-	left := k.lease.Remaining()
+	left := k.lease.remaining()
 	patience := k.beforeStop(min(k.pace.patience(&k.trips, left), k.pace.ttl, k.client.config.RequestTimeout))
 	if k.hasSlept() {
 		// Little of T may be left, and the connection may have broken in the meantime.
@@ -96,7 +96,7 @@ func (k *keeper) patience(direct bool) time.Duration {
 // doubtsSession reports whether the last heartbeat has failed at the only endpoint. If that is a load
 // balancer, the session may have reconnected to the failed node before the balancer removed it.
 func (k *keeper) doubtsSession() bool {
-	return k.client.session != nil && k.client.transport.HasOneNode() && k.lease.Status().State == Reconnecting
+	return k.client.session != nil && k.client.transport.HasOneNode() && k.lease.currentStatus().State == Reconnecting
 }
 
 // hurriedPatience shortens the patience of a try as the lease's end nears, but leaves a slow link
@@ -118,7 +118,7 @@ func (k *keeper) beforeEnd(d time.Duration) time.Duration {
 	if k.client.renewer.noLeader.Load() {
 		return d
 	}
-	return k.pace.shorten(d, k.lease.Remaining())
+	return k.pace.shorten(d, k.lease.remaining())
 }
 
 // beforeStop shortens a pause or a timeout of a contender, so that it keeps trying until its stop
@@ -128,7 +128,7 @@ func (k *keeper) beforeStop(d time.Duration) time.Duration {
 	if lock.name == "" {
 		return d
 	}
-	return k.pace.shorten(d, k.lease.Remaining()-lock.stopMargin(k.pace.ttl))
+	return k.pace.shorten(d, k.lease.remaining()-lock.stopMargin(k.pace.ttl))
 }
 
 // needsHealthCheck reports whether the heartbeat that is due must wait for a health check. A retry

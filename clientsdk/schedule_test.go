@@ -16,7 +16,7 @@ const quorumTimeout = 1900 * time.Millisecond
 func (b *bench) triesUntilTheEnd(l *Lease, fault modelNode) int {
 	b.forgetHits()
 	b.node("n1", func(n *modelNode) { *n = fault })
-	pass(l.Remaining())
+	pass(l.remaining())
 	return len(b.record(http.MethodPost))
 }
 
@@ -38,7 +38,7 @@ func TestALeaseKeepsTryingUntilItsEnd(t *testing.T) {
 				b.node("n1", func(n *modelNode) { *n = modelNode{} })
 				pass(testTTL*6/100 - time.Millisecond)
 
-				if left := l.Remaining(); left < testTTL/4 {
+				if left := l.remaining(); left < testTTL/4 {
 					t.Errorf("the lease has %v left, want a renewal before its end", left)
 				}
 			})

@@ -28,36 +28,31 @@ const (
 	serveLeaveTimeout = 3 * time.Second
 )
 
-// ServeOption changes how [Client.Serve] listens or stops.
+// ServeOption is an option of [Client.Serve].
 type ServeOption func(*serving)
 
-// ServeListener serves on l instead of listening on the server's Addr. Serve closes l.
+// ServeListener serves on l instead of server.Addr. Serve closes l.
 func ServeListener(l net.Listener) ServeOption { return func(s *serving) { s.listener = l } }
 
-// ServeDrainWait sets how long the server keeps accepting requests after the drain, 5 s by default.
-// It must be longer than your load balancers take to refresh their lists.
+// ServeDrainWait sets how long the server keeps accepting requests after the drain (default 5 s).
+// Your load balancers must notice within that time.
 func ServeDrainWait(d time.Duration) ServeOption { return func(s *serving) { s.drainWait = d } }
 
-// ServeShutdownTimeout sets how long requests may take to finish after the drain wait, 30 s by
-// default. Then their connections are closed.
+// ServeShutdownTimeout sets how long requests may then take to finish (default 30 s).
 func ServeShutdownTimeout(d time.Duration) ServeOption {
 	return func(s *serving) { s.shutdownTimeout = d }
 }
 
-// Serve runs an HTTP server as an instance of a service, and stops it without failing a request. It
-// listens on server.Addr, with TLS if server.TLSConfig is set, and registers in the background, so it
-// also serves while the cluster is down. The address and the port of reg default to the listener's.
+// Serve runs an HTTP server as an instance of a service. It listens on server.Addr, with TLS if
+// server.TLSConfig is set, and registers in the background, by default with the listener's address.
+// It keeps its lease to itself: to read mail, register another one.
 //
-// At SIGINT or SIGTERM, or when ctx ends, Serve drains the lease and keeps serving for 5 s, so that
-// load balancers notice. Then it waits for the running requests, leaves, and returns nil. A second
-// signal skips the 5 s, and a third aborts the requests. Like [http.Server.Shutdown], it does not wait
-// for hijacked connections such as WebSockets: close them in [http.Server.RegisterOnShutdown].
+// At SIGINT or SIGTERM, or when ctx ends, Serve drains the lease, keeps serving for 5 s, waits for
+// running requests, leaves, and returns nil. A second signal skips the 5 s, and a third aborts the
+// requests. Close WebSockets in [http.Server.RegisterOnShutdown]. Serve takes these signals, so the
+// program must exit when it returns, also from a goroutine.
 //
-// Serve takes these signals, and never ends the process. So the program must exit after Serve has
-// returned, also if it calls Serve in a goroutine.
-//
-// If the server cannot listen or fails, the lease ends as failed, and Serve returns the error. If the
-// cluster refuses the lease, or it is lost for good, Serve stops the server and returns [Lease.Err].
+// Serve returns an error if the server fails, or if the lease is refused or lost for good.
 func (c *Client) Serve(ctx context.Context, reg Registration, server *http.Server, options ...ServeOption) error {
 	s := &serving{client: c, reg: reg, server: server, drainWait: defaultDrainWait, shutdownTimeout: defaultShutdownTimeout}
 	for _, option := range options {

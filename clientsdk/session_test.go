@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/hostname"
 	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
@@ -44,7 +45,7 @@ func TestSessionCarriesWhatItCan(t *testing.T) {
 		key := s.heard(wire.OpRegister)[0].text
 		key = key[strings.Index(key, `"idempotency_key":"`)+len(`"idempotency_key":"`):][:26]
 		for op, want := range map[string]string{
-			wire.OpRegister:  `{"op":"register","rid":1,"id":"web-1","idempotency_key":"` + key + `","if_none_match":"*","service":"web","ttl_ms":12000}`,
+			wire.OpRegister:  `{"op":"register","rid":1,"id":"web-1","idempotency_key":"` + key + `","if_none_match":"*","service":"web","meta":{"rollcall_host":"` + hostname.Name() + `"},"ttl_ms":12000}`,
 			wire.OpHeartbeat: `"id":"web-1","background":true,"epoch":` + fmt.Sprint(epoch) + `,"seq":`,
 			wire.OpUpdate:    `"id":"web-1","epoch":` + fmt.Sprint(epoch) + `,"tags":["v2"]}`,
 			wire.OpSend:      `"to":"web-1","id":"00000000-0000-4000-8000-000000000001","body":7}`,
@@ -164,8 +165,8 @@ func TestABrokenSessionCostsNoLease(t *testing.T) {
 			_ = s.last().ws.NetConn().Close()
 			pass(testTTL / 5)
 		}
-		if !l.Valid() || l.Epoch() != epoch || l.Status().State != Connected {
-			t.Errorf("valid %v, %v", l.Valid(), l.Status())
+		if !l.Valid() || l.Epoch() != epoch || l.currentStatus().State != Connected {
+			t.Errorf("valid %v, %v", l.Valid(), l.currentStatus())
 		}
 	})
 }
@@ -185,8 +186,8 @@ func TestWhatWasUnderWayWhenItBrokeIsAskedAgain(t *testing.T) {
 		if len(again) != 1 || !strings.Contains(again[0].body, `"seq":1`) || !strings.Contains(beats[0].text, `"seq":1`) {
 			t.Errorf("%v, then %v", beats, again)
 		}
-		if l.Status().State != Connected {
-			t.Errorf("%v", l.Status())
+		if l.currentStatus().State != Connected {
+			t.Errorf("%v", l.currentStatus())
 		}
 	})
 }
@@ -221,8 +222,8 @@ func TestSlowSessionCarriesTheLease(t *testing.T) {
 		epoch := l.Epoch()
 		for range 1000 {
 			pass(300 * time.Millisecond)
-			if !l.Valid() || l.Epoch() != epoch || l.Status().State != Connected {
-				t.Fatalf("valid %v, %+v", l.Valid(), l.Status())
+			if !l.Valid() || l.Epoch() != epoch || l.currentStatus().State != Connected {
+				t.Fatalf("valid %v, %+v", l.Valid(), l.currentStatus())
 			}
 		}
 		if s.dials > 3 {
@@ -286,8 +287,8 @@ func TestALossWithoutACertificateIsAskedAbout(t *testing.T) {
 		s.last().out <- wire.LostLease{Op: wire.OpLost, ID: "web-1", Epoch: l.Epoch() - 1}
 		s.last().out <- wire.LostLease{Op: wire.OpLost, ID: "web-1", Epoch: l.Epoch()}
 		synctest.Wait()
-		if n := len(s.heard(wire.OpHeartbeat)); n != 1 || !l.Valid() || l.Status().State != Connected {
-			t.Errorf("%d heartbeats, %v", n, l.Status())
+		if n := len(s.heard(wire.OpHeartbeat)); n != 1 || !l.Valid() || l.currentStatus().State != Connected {
+			t.Errorf("%d heartbeats, %v", n, l.currentStatus())
 		}
 	})
 }
@@ -301,7 +302,7 @@ func TestALossOfAnotherEpochIsNone(t *testing.T) {
 		s.last().out <- []byte(`{"op":"something new"}`)
 		pass(time.Hour)
 		if done(l) || !l.Valid() || s.dials != 1 {
-			t.Errorf("%v, %d connections", l.Status(), s.dials)
+			t.Errorf("%v, %d connections", l.currentStatus(), s.dials)
 		}
 	})
 }

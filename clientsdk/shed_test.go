@@ -96,7 +96,7 @@ func TestSilenceClosesAllIdleConnectionsToAFrozenNode(t *testing.T) {
 		frozen.Store(true)
 		pass(testTTL)
 		if !l.Valid() {
-			t.Errorf("got %+v, want the lease renewed over a new connection", l.Status())
+			t.Errorf("got %+v, want the lease renewed over a new connection", l.currentStatus())
 		}
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/sdk/call"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // filler is the content of large messages. Nothing else has it, so it shows what has crossed a link.
@@ -316,7 +317,7 @@ func TestOrdinaryReadKeepsItsDeadlineOnAThinLink(t *testing.T) {
 		b.client.transport.Retry.Tries = 1
 		began := time.Now()
 		_, err := b.client.messages(t.Context(), "web-1", call.MessagesQuery{Limit: 1})
-		if !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != DefaultRequestTimeout {
+		if !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != transport.DefaultRequestTimeout {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
 		if n := len(b.record(http.MethodHead)); n != 0 {

@@ -118,7 +118,7 @@ func TestOnlyAVerifiedNodeGetsTheToken(t *testing.T) {
 		"new pin in a rotation":    {rotating, next.token(), ""},
 		"CA file beside the pin":   {company.issue(ip, 0), own.token(), ""},
 		"other cluster":            {next.issue(ip, 0, next.cert.Raw), own.token(), "token repin"},
-		"no pin":                   {own.issue(ip, 0, own.cert.Raw), "other", "set " + EnvToken},
+		"no pin":                   {own.issue(ip, 0, own.cert.Raw), "other", "set " + transport.EnvToken},
 		"pinned CA has not signed": {namesake.issue(ip, 0, namesake.cert.Raw, own.cert.Raw), own.token(), transport.ErrForeignCA.Error()},
 		"other address":            {own.issue("127.0.0.2", 0, own.cert.Raw), own.token(), "--allowed-hosts"},
 		"other name by CA file":    {company.issue("n1", 0), own.token(), "--allowed-hosts"},

@@ -18,6 +18,12 @@ func (c *Client) Services(ctx context.Context, how ...clientsdk.ReadOption) ([]w
 	return call.Collect(call.Pages(ctx, c.caller, wire.PathServices, pageOf(wire.MaxLimit), call.Apply(how), items))
 }
 
+// Locks returns the locks that have holders, waiters or blocked slots, by name.
+func (c *Client) Locks(ctx context.Context, how ...clientsdk.ReadOption) ([]wire.LockSummary, error) {
+	items := func(p *wire.LocksPage) ([]wire.LockSummary, string) { return p.Locks, p.NextCursor }
+	return call.Collect(call.Pages(ctx, c.caller, wire.PathLocks, pageOf(wire.MaxLimit), call.Apply(how), items))
+}
+
 // pageOf returns the query for a first page of at most limit items.
 func pageOf(limit int) url.Values { return url.Values{"limit": {strconv.Itoa(limit)}} }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
@@ -24,7 +25,8 @@ func TestANodeRenewsTheBatchesOfAClient(t *testing.T) {
 				leases = append(leases, c.Start(t.Context(), clientsdk.Registration{ID: fmt.Sprint("l", i), TTL: 6 * time.Second}))
 			}
 			testenv.Eventually(t, time.Minute, "three renewals of each lease", func() bool {
-				return !slices.ContainsFunc(leases, func(l *clientsdk.Lease) bool { return l.Quality().Samples < 4 })
+				page, err := c.Alive(t.Context(), clientsdk.Query{})
+				return err == nil && len(page.Alive) == len(leases) && !slices.ContainsFunc(page.Alive, func(l wire.Lease) bool { return l.Seq < 3 })
 			})
 
 			for l, err := range c.AliveAll(t.Context(), clientsdk.Query{}) {

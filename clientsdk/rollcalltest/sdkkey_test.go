@@ -6,11 +6,14 @@ import (
 
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+	"github.com/rollcall/rollcall/internal/sdk/holding"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 )
 
 func TestKeyStandsForOneEpoch(t *testing.T) {
 	s := rollcalltest.New(t)
-	reg := clientsdk.Registration{ID: "a", Exclusive: true, Key: "stored"}
+	reg := clientsdk.Registration{ID: "a", Exclusive: true}
+	private.Set(&reg, holding.Options{Key: "stored"})
 	crashing := s.Client()
 	first, err := crashing.Register(t.Context(), reg)
 	if err != nil {

@@ -82,7 +82,7 @@ func TestLeadersTakeTurnsInOrderOfArrival(t *testing.T) {
 			}
 			mustRelease(t, first)
 			done.Wait()
-			if locks, err := c.Locks(t.Context()); len(order) != 20 || !slices.IsSorted(order) || err != nil || len(locks) > 0 {
+			if locks, err := admin.New(c).Locks(t.Context()); len(order) != 20 || !slices.IsSorted(order) || err != nil || len(locks) > 0 {
 				t.Errorf("order %v, then %v, %v", order, locks, err)
 			}
 		})
@@ -103,7 +103,7 @@ func TestTryAcquireRespectsTheLimit(t *testing.T) {
 	if err != nil || len(lock.Holders) != 2 || lock.Waiting > 0 || lock.Holders[0].Port != 80 || lock.Holders[0].Meta["zone"] != "a" {
 		t.Fatalf("%+v, %v", lock, err)
 	}
-	if locks, _ := c.Locks(t.Context()); len(locks) != 1 || locks[0].Holders[0] != first.ID() {
+	if locks, _ := admin.New(c).Locks(t.Context()); len(locks) != 1 || locks[0].Holders[0] != first.ID() {
 		t.Errorf("%+v", locks)
 	}
 	mustRelease(t, first)

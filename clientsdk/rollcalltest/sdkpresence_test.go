@@ -104,7 +104,7 @@ func TestWatchesOfPresenceResume(t *testing.T) {
 func TestMergedMetaOutlivesTheEpoch(t *testing.T) {
 	s := rollcalltest.New(t)
 	c := s.Client(clientsdk.Config{Session: true})
-	l := keep(t, c, clientsdk.Registration{Meta: map[string]string{"name": "Ann", "status": "away"}})
+	l := keep(t, c, clientsdk.Registration{Owner: "ann", Meta: map[string]string{"name": "Ann", "status": "away"}})
 	must(l.Update(t.Context(), clientsdk.MergeMeta(map[string]string{"mood": "ok"}, "status")))(t)
 	renewEpoch(t, s, l)
 	if got, want := must(c.Lease(t.Context(), l.ID()))(t).Meta, map[string]string{"name": "Ann", "mood": "ok"}; !maps.Equal(got, want) {

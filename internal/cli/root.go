@@ -10,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/access"
 	"github.com/rollcall/rollcall/internal/cli/agent"
 	"github.com/rollcall/rollcall/internal/cli/bench"
@@ -24,6 +23,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/server"
 	"github.com/rollcall/rollcall/internal/cli/status"
 	"github.com/rollcall/rollcall/internal/cli/supervise"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/internal/settings"
 )
 
@@ -47,7 +47,7 @@ func NewRoot(version string) *cobra.Command {
 	root.Long = `rollcall is a registry of who is alive. Processes, devices or players hold leases and renew them. A Raft cluster
 stores the leases and expires those that are not renewed within their TTL.
 
-Commands find the cluster through ROLLCALL_ADDR (comma-separated endpoints, default ` + clientsdk.DefaultEndpoint + `).
+Commands find the cluster through ROLLCALL_ADDR (comma-separated endpoints, default ` + transport.DefaultEndpoint + `).
 A secured cluster requires a token, in ROLLCALL_TOKEN or in the file that ROLLCALL_TOKEN_FILE names.
 Exit codes: 0 success, 1 failure, 2 usage error, 3 not found or not alive, 4 no quorum, 75 lock not acquired, 76 lock lost.`
 	root.Version = strings.TrimPrefix(versionLine(version), "rollcall ") // a template of our own would link text/template, and 6 MB with it

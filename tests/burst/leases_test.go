@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
@@ -159,10 +160,10 @@ func overBoth(b *testing.B, run func(b *testing.B, session bool)) {
 }
 
 func wantNoneLost(b *testing.B, leases []*clientsdk.Lease) {
-	var lost []clientsdk.Status
+	var lost []error
 	for _, l := range leases {
 		if !l.Valid() {
-			lost = append(lost, l.Status())
+			lost = append(lost, private.Of(l).LastError())
 		}
 	}
 

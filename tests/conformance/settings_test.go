@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/admin"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
@@ -108,7 +109,7 @@ func slowResponses(op string, limit time.Duration, outcome string) func(*trial) 
 				return true
 			}
 			select {
-			case <-time.After(clientsdk.DefaultRequestTimeout + time.Second):
+			case <-time.After(transport.DefaultRequestTimeout + time.Second):
 				return true
 			case <-e.abandoned:
 				return false

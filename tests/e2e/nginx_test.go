@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
@@ -97,7 +97,7 @@ func TestProxiesKeepServingWhenAllNodesFailHeartbeats(t *testing.T) {
 		var heartbeats sync.WaitGroup
 		for range len(nodes) {
 			heartbeats.Go(func() {
-				ask(http.MethodPost, url, heartbeatPaths[0], wire.Heartbeat{}, nil, clientsdk.DefaultRequestTimeout)
+				ask(http.MethodPost, url, heartbeatPaths[0], wire.Heartbeat{}, nil, transport.DefaultRequestTimeout)
 			})
 		}
 		heartbeats.Wait()

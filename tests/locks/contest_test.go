@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/lab"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
@@ -175,7 +176,7 @@ func (c *contest) finish() {
 		return nil
 	})
 	c.await("no lease is left", func(ctx context.Context) error {
-		locks, err := c.client.Locks(ctx)
+		locks, err := admin.New(c.client).Locks(ctx)
 		if err == nil && len(locks) > 0 {
 			err = fmt.Errorf("the cluster has %+v", locks)
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 )
 
 func main() {
@@ -37,10 +38,17 @@ func run(endpoint string) error {
 	}
 	fmt.Println("registered")
 
-	for granted := lease.Deadline(); lease.Deadline().Sub(granted) < lease.TTL()/4; time.Sleep(50 * time.Millisecond) {
-		if ctx.Err() != nil {
-			return lease.Status().Err
+	// Only a renewal makes the remaining time grow.
+	internals := private.Of(lease)
+	for last := internals.Remaining(); ; time.Sleep(50 * time.Millisecond) {
+		left := internals.Remaining()
+		if left > last {
+			break
 		}
+		if ctx.Err() != nil {
+			return internals.LastError()
+		}
+		last = left
 	}
 	fmt.Println("renewed")
 

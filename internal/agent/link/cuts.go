@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 )
 
 // cuts knows when the agent was last cut off from the cluster.
@@ -33,9 +34,10 @@ func (c *cuts) note(length time.Duration) {
 // outlast a cut in which leases expire. Such a cut takes over 60 % of their TTL, because holders
 // renew after a third.
 func (c *cuts) watchLease(ctx context.Context, lease *clientsdk.Lease) {
+	remaining := private.Of(lease).Remaining
 	overdue := lease.TTL() * 2 / 5
-	for backoff.Sleep(ctx, max(lease.Remaining()-overdue, min(overdue/8, time.Second))) {
-		if left := lease.Remaining(); left <= overdue && lease.Epoch() != 0 {
+	for backoff.Sleep(ctx, max(remaining()-overdue, min(overdue/8, time.Second))) {
+		if left := remaining(); left <= overdue && lease.Epoch() != 0 {
 			c.note(lease.TTL() - left)
 		}
 	}

@@ -150,15 +150,18 @@ func (m *machine) register(ctx context.Context) (*clientsdk.Lease, error) {
 	granted := make(chan struct{})
 	noteGrant := sync.OnceFunc(func() { close(granted) })
 	reg := clientsdk.Registration{
-		ID: m.id, Service: catalog.AgentService, TTL: m.config.TTL, Exclusive: true, Key: m.key(), Continues: m.epoch, Health: m.checkHealth,
-		Meta: m.meta.get(),
+		ID: m.id, Service: catalog.AgentService, TTL: m.config.TTL, Exclusive: true, Health: m.checkHealth, Meta: m.meta.get(),
 		OnState: func(s clientsdk.Status) {
 			if s.State == clientsdk.Connected {
 				noteGrant()
 			}
 		},
 	}
-	private.Set(&reg, holding.Options{NoHost: true}) // the meta has it if it differs from the name
+	private.Set(&reg, holding.Options{
+		Key:       m.key(),
+		Continues: m.epoch,
+		NoHost:    true, // the meta has it if it differs from the name
+	})
 
 	lease := m.config.Client.Start(context.WithoutCancel(ctx), reg)
 	detach := context.AfterFunc(ctx, func() { private.Of(lease).Stop(context.Cause(ctx)) })
@@ -173,7 +176,7 @@ func (m *machine) register(ctx context.Context) (*clientsdk.Lease, error) {
 		case <-lease.Done():
 			return lease, lease.Err()
 		case <-report.C:
-			m.log.warn("the agent cannot register its machine; retrying", "", lease.Status().Err)
+			m.log.warn("the agent cannot register its machine; retrying", "", private.Of(lease).LastError())
 		}
 	}
 }
@@ -211,7 +214,7 @@ func (m *machine) awaitVacancy(ctx context.Context) error {
 
 func (m *machine) checkHealth(context.Context) error {
 	lease := m.lease.Load()
-	return m.health(lease != nil && lease.Status().State == clientsdk.Reconnecting)
+	return m.health(lease != nil && private.Of(lease).IsReconnecting())
 }
 
 func (m *machine) isHeld() bool {

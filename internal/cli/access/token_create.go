@@ -10,11 +10,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // tokenCreateCommand is rollcall token create.
@@ -26,7 +26,7 @@ type tokenCreateCommand struct {
 
 func newTokenCreateCmd() *cobra.Command {
 	c := tokenCreateCommand{Remote: clusterWide()}
-	c.NS = os.Getenv(clientsdk.EnvNamespace) // the flag --ns names the bindings instead
+	c.NS = os.Getenv(transport.EnvNamespace) // the flag --ns names the bindings instead
 	cmd := c.Bind(&cobra.Command{
 		Use:   "create",
 		Short: "Create a token and print it; it cannot be shown again",

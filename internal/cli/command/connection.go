@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/lib/inherited"
 	"github.com/rollcall/rollcall/internal/sdk/credentials"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // Connection holds the flags by which a command finds the cluster. Each is also
@@ -43,7 +44,7 @@ type Connection struct {
 // AddFlags adds the flags, and applies the environment to them before cmd runs.
 func (c *Connection) AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringSliceVar(&c.Addr, "addr", []string{clientsdk.DefaultEndpoint}, "endpoints of the cluster, separated by commas (ROLLCALL_ADDR)")
+	f.StringSliceVar(&c.Addr, "addr", []string{transport.DefaultEndpoint}, "endpoints of the cluster, separated by commas (ROLLCALL_ADDR)")
 	names := []string{"addr", "cacert", "token-file", "timeout"}
 	if !c.ClusterWide {
 		f.StringVar(&c.NS, "ns", wire.DefaultNS, "namespace (ROLLCALL_NS); unless set, most commands take the only one of their token")
@@ -51,10 +52,10 @@ func (c *Connection) AddFlags(cmd *cobra.Command) {
 	}
 	f.StringVar(&c.TokenFile, "token-file", "", "file with the token (ROLLCALL_TOKEN_FILE); or set ROLLCALL_TOKEN to the token itself")
 	f.StringVar(&c.CACert, "cacert", "", "file with the CA certificates that verify https endpoints (ROLLCALL_CACERT)")
-	f.DurationVar(&c.Timeout, "timeout", clientsdk.DefaultRequestTimeout, "timeout for each attempt of a request (ROLLCALL_TIMEOUT)")
+	f.DurationVar(&c.Timeout, "timeout", transport.DefaultRequestTimeout, "timeout for each attempt of a request (ROLLCALL_TIMEOUT)")
 	AddPreRun(cmd, func(cmd *cobra.Command) error {
 		if !f.Changed("token-file") { // a flag overrides the environment
-			c.token = strings.TrimSpace(os.Getenv(clientsdk.EnvToken))
+			c.token = strings.TrimSpace(os.Getenv(transport.EnvToken))
 		}
 		if err := flagparse.ApplyEnvironment(f, names...); err != nil {
 			return err
@@ -74,10 +75,10 @@ func (c *Connection) AddFlags(cmd *cobra.Command) {
 			c.PrintWarnings(cmd)
 		}
 		if !f.Changed("addr") && c.HasPin() {
-			c.Addr = []string{WithHTTPS(clientsdk.DefaultEndpoint)}
+			c.Addr = []string{WithHTTPS(transport.DefaultEndpoint)}
 		}
 		if c.Addr = TrimAll(c.Addr); len(c.Addr) == 0 {
-			return exit.Usagef("addr is empty: name the endpoints of the cluster, or leave out --addr and ROLLCALL_ADDR for %s", clientsdk.DefaultEndpoint)
+			return exit.Usagef("addr is empty: name the endpoints of the cluster, or leave out --addr and ROLLCALL_ADDR for %s", transport.DefaultEndpoint)
 		}
 		return nil
 	})

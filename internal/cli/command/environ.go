@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 const (
@@ -26,7 +26,7 @@ func (c *Connection) Environ() []string {
 	if !c.choice.isKnown() {
 		return os.Environ()
 	}
-	return append(os.Environ(), clientsdk.EnvNamespace+"="+c.Namespace())
+	return append(os.Environ(), transport.EnvNamespace+"="+c.Namespace())
 }
 
 // LearnNamespace is SettleNamespace for a command that must continue while the cluster is down. It returns

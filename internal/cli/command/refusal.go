@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/internal/secret"
@@ -36,7 +35,7 @@ const advicePlainText = "set ROLLCALL_TOKEN or --token-file (sudo drops the vari
 // explainPlainText returns the refusal of a request in plain text.
 func explainPlainText() *Refusal {
 	advice := advicePlainText
-	if token := strings.TrimSpace(os.Getenv(clientsdk.EnvToken)); strings.HasPrefix(token, wire.TokenPrefix) {
+	if token := strings.TrimSpace(os.Getenv(transport.EnvToken)); strings.HasPrefix(token, wire.TokenPrefix) {
 		advice = "write https:// in place of http:// in --addr or ROLLCALL_ADDR"
 	} else if token != "" {
 		advice = "ROLLCALL_TOKEN is set, but not to a token of rollcall, which begins with " + wire.TokenPrefix +

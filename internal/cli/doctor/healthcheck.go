@@ -64,7 +64,7 @@ func (c *healthcheckCommand) checkHealth(cmd *cobra.Command) error {
 // certificate only if it was given a CA: a container's health check has none, and a
 // certificate of the user's own does not name the loopback address.
 func (c *healthcheckCommand) askLocalNode(cmd *cobra.Command, config clientsdk.Config) error {
-	endpoint := cmp.Or(command.LocalEndpoint(os.Getenv("ROLLCALL_HTTP_ADDR")), clientsdk.DefaultEndpoint)
+	endpoint := cmp.Or(command.LocalEndpoint(os.Getenv("ROLLCALL_HTTP_ADDR")), transport.DefaultEndpoint)
 	config.Endpoints, config.Token, config.TokenFile = []string{endpoint}, "", ""
 	if os.Getenv("ROLLCALL_SECRET_FILE") == "" && os.Getenv("ROLLCALL_TLS_CERT") == "" {
 		if err := c.requestHealth(cmd, config); command.ReasonOf(err) != wire.ReasonPlainText {

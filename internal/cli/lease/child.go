@@ -15,11 +15,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/supervise"
 	"github.com/rollcall/rollcall/internal/lib/cmdline"
+	"github.com/rollcall/rollcall/internal/sdk/holding"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
 // leaveTimeout is how long rollcall tries to release the lease after the command has ended.
@@ -88,15 +89,9 @@ func (c *child) checkGrace(ttl time.Duration) error {
 	return nil
 }
 
-// heldLease is a *clientsdk.Lease or a *clientsdk.Lock.
-type heldLease interface {
-	TTL() time.Duration
-	Remaining() time.Duration
-}
-
 // runGuarded runs CMD so that it and its descendants have ended before the lease can expire, and
 // stops them when lost is closed. The checks apply while CMD itself runs.
-func (c *child) runGuarded(ctx context.Context, lease heldLease, lost <-chan struct{}, checks *startupChecks, env []string) (supervise.Result, error) {
+func (c *child) runGuarded(ctx context.Context, lease holding.Hold, lost <-chan struct{}, checks *startupChecks, env []string) (supervise.Result, error) {
 	stopChecks := checks.start(lease.TTL())
 	defer stopChecks()
 	stopNotice := func() bool { return false }
@@ -129,10 +124,10 @@ func (c *child) runGuarded(ctx context.Context, lease heldLease, lost <-chan str
 func environment(c *command.Connection, id string, epoch uint64) []string {
 	env := append(c.Environ(), "ROLLCALL_ADDR="+strings.Join(c.Addr, ","))
 	if c.TokenFile != "" {
-		env = append(env, clientsdk.EnvToken+"=", clientsdk.EnvTokenFile+"="+c.TokenFile)
+		env = append(env, transport.EnvToken+"=", transport.EnvTokenFile+"="+c.TokenFile)
 	}
 	if c.CACert != "" {
-		env = append(env, clientsdk.EnvCACert+"="+c.CACert)
+		env = append(env, transport.EnvCACert+"="+c.CACert)
 	}
 	if id != "" {
 		env = append(env, "ROLLCALL_ID="+id)

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 )
 
 // runExclusively runs the command under a lease that has been granted, and returns its exit
@@ -24,7 +25,7 @@ func (c *runCommand) runExclusively(ctx context.Context, r *clientsdk.Client, le
 	if err := c.outwaitPredecessors(ctx, r, lease, epoch); err != nil {
 		return 0, err
 	}
-	result, err := c.runGuarded(ctx, lease, lease.Done(), checks, environment(&c.Connection, lease.ID(), epoch))
+	result, err := c.runGuarded(ctx, private.Of(lease), lease.Done(), checks, environment(&c.Connection, lease.ID(), epoch))
 	if err != nil || !result.Stopped {
 		return result.Code, err
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/supervise"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/internal/sdk/call"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 )
 
 // lockCommand is rollcall lock.
@@ -143,7 +144,7 @@ func (c *lockCommand) run(cmd *cobra.Command, args []string) error {
 	defer c.release(lock)
 	holdUntil := time.Now().Add(c.minHold)
 	c.env = append(environment(&c.Connection, lock.ID(), lock.Epoch()), "ROLLCALL_LOCK="+c.name, holdersVariable(lock.ID(), c.limit))
-	result, err := c.runGuarded(cmd.Context(), lock, lock.Context().Done(), &c.checks, c.env)
+	result, err := c.runGuarded(cmd.Context(), private.Of(lock), lock.Context().Done(), &c.checks, c.env)
 	switch {
 	case err != nil:
 		return err
@@ -299,7 +300,7 @@ func describeHolders(holders []wire.Lease) string {
 // release waits no longer than the lock would take to expire.
 func (c *lockCommand) release(lock *clientsdk.Lock) {
 	lost := lock.Context().Err() != nil
-	ctx, cancel := context.WithTimeout(context.Background(), min(leaveTimeout, lock.Remaining()))
+	ctx, cancel := context.WithTimeout(context.Background(), min(leaveTimeout, private.Of(lock).Remaining()))
 	defer cancel()
 	var err error
 	if c.failure == "" {

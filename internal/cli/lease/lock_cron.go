@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/supervise"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/sdk/call"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
@@ -75,7 +76,7 @@ func (c *lockCommand) hold(ctx context.Context, lock *clientsdk.Lock, d time.Dur
 	cause := context.Cause(lock.Context())
 	if !errors.As(cause, new(*clientsdk.LostError)) {
 		<-ctx.Done()
-		if lock.Remaining() > 0 {
+		if private.Of(lock).Remaining() > 0 {
 			return
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/supervise"
 	"github.com/rollcall/rollcall/internal/lib/hostname"
+	"github.com/rollcall/rollcall/internal/sdk/private"
 )
 
 // errNoAnswerYet is reported when the time for the registration is over before
@@ -170,17 +171,11 @@ func (c *runCommand) runChildUnderLease(ctx context.Context, r *command.Client, 
 		stop = newGracefulStop(newChecker(registration.Health, limit), r.Client, drain, startup, c.stopTimeout)
 		registration.Health = stop.health
 	}
-	lease := r.Start(context.WithoutCancel(ctx), registration)
+	lease, granted := c.startLease(ctx, r, registration)
 	drain.lease = lease
-	granted, reported := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(reported)
-		c.reportLeaseStates(lease, granted)
-	}()
 	defer func() {
 		neverGranted := lease.TTL() == 0 && c.startsFirst() && c.reasonToStop(lease) == nil
 		ended := c.giveLeaseBack(lease)
-		<-reported
 		if neverGranted && !ended {
 			c.endWithoutLease(r, registration)
 		}
@@ -245,22 +240,28 @@ func (c *runCommand) awaitGrant(ctx context.Context, lease *clientsdk.Lease, gra
 	case <-ctx.Done():
 		return errors.New("interrupted before the lease was registered: the command was not started")
 	case <-time.After(c.wait):
-		return fmt.Errorf("not registered within %v: %w", c.wait, cmp.Or(lease.Status().Err, errNoAnswerYet))
+		return fmt.Errorf("not registered within %v: %w", c.wait, cmp.Or(private.Of(lease).LastError(), errNoAnswerYet))
 	}
 }
 
-// reportLeaseStates prints on standard error what happens to the lease until
-// nobody renews it any more. It closes granted when the lease is first registered.
-func (c *runCommand) reportLeaseStates(lease *clientsdk.Lease, granted chan<- struct{}) {
-	epoch := uint64(0)
-	for s := range lease.States() {
+// startLease begins to register the lease, and prints on standard error what happens to it. The
+// channel is closed when the lease is first registered.
+func (c *runCommand) startLease(ctx context.Context, r *command.Client, registration clientsdk.Registration) (*clientsdk.Lease, <-chan struct{}) {
+	var (
+		lease *clientsdk.Lease
+		epoch uint64
+	)
+	started, granted := make(chan struct{}), make(chan struct{})
+	defer close(started)
+
+	registration.OnState = func(s clientsdk.Status) {
+		<-started
 		switch {
 		case s.State == clientsdk.Connected && s.Epoch != epoch:
-			first := epoch == 0
-			epoch = s.Epoch
-			if first {
+			if epoch == 0 {
 				close(granted)
 			}
+			epoch = s.Epoch
 			fmt.Fprintf(c.errOut, "rollcall: %s is registered at %s: TTL %s\n", lease.ID(), strings.Join(c.Addr, ","), lease.TTL())
 		case s.State == clientsdk.Connected:
 			fmt.Fprintf(c.errOut, "rollcall: %s is connected again\n", lease.ID())
@@ -273,6 +274,10 @@ func (c *runCommand) reportLeaseStates(lease *clientsdk.Lease, granted chan<- st
 			fmt.Fprintf(c.errOut, "rollcall: %s: %v\n", s.State, s.Err)
 		}
 	}
+
+	// A command that has started first may still get its lease after a signal.
+	lease = r.Start(context.WithoutCancel(ctx), registration)
+	return lease, granted
 }
 
 // startChild starts the command, waits for its end and returns its exit code.

@@ -12,10 +12,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/node"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/internal/settings"
 )
 
@@ -130,7 +130,7 @@ func printReady(w io.Writer, endpoint, dataDir string) {
 
 // environmentFor returns what must stand before a command so that it uses this endpoint.
 func environmentFor(endpoint string) string {
-	if endpoint == clientsdk.DefaultEndpoint {
+	if endpoint == transport.DefaultEndpoint {
 		return ""
 	}
 	return "ROLLCALL_ADDR=" + endpoint + " "
