@@ -50,12 +50,14 @@ func (c *Client) RevokeTicketKey(ctx context.Context, id string) (revoked wire.T
 }
 
 // Ban ends the sessions and leases of an owner's tickets, or only those in ban.Room. It refuses earlier
-// tickets, and new ones until ban.Until. It needs the role gateway, operator or admin.
+// tickets, and new ones until ban.Until; without Until it is a kick, which lifts no ban. It needs the
+// role gateway, operator or admin.
 func (c *Client) Ban(ctx context.Context, ban wire.Ban) (*wire.Ban, error) {
 	return callJSON[wire.Ban](ctx, c, transport.Call{Method: http.MethodPost, Path: wire.PathBans, Repeat: true, QuotaIsFinal: true}, ban)
 }
 
 // Unban lifts a ban from a room, or from the namespace if room is "". Earlier tickets stay refused.
+// Without a ban it fails with wire.CodeNotFound.
 func (c *Client) Unban(ctx context.Context, owner, room string) (*wire.Ban, error) {
 	query := url.Values{"owner": {owner}}
 	setParam(query, "room", room)

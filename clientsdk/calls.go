@@ -246,12 +246,9 @@ type PingOptions struct {
 	AwaitRetry bool // this failure counts only if no retry succeeds within Grace
 }
 
-// Ping registers or renews the lease of a job that runs now and then, without an epoch. It
-// returns the lease, which has a certificate after a failure and while the job is paused. If the
-// id has a lease that was registered with an epoch, Ping changes nothing, and IsSuperseded is
-// true for its error.
-//
-// A ping whose result is unknown is sent again, so a failure may be recorded twice.
+// Ping registers or renews the lease of a periodic job, and names this host unless Meta has
+// rollcall_host. It fails with wire.CodeSuperseded for an ordinary lease's id. A retry may record a
+// failure twice.
 func (c *Client) Ping(ctx context.Context, id string, o PingOptions) (*wire.Lease, error) {
 	if c.checkUsable() == nil && c.mayNameHost() {
 		o.Meta = hostname.AddTo(o.Meta, wire.MaxMetaPairs)
@@ -259,10 +256,8 @@ func (c *Client) Ping(ctx context.Context, id string, o PingOptions) (*wire.Leas
 	return sendPing[wire.Lease](ctx, c, id, call.LeasePath(id)+"/ping", o, nil)
 }
 
-// ReportRun records the start or the end of a run. The end also counts as a ping. If run.Once is
-// set and another machine has claimed the run, IsTaken is true for the error. run.Host defaults to this machine.
-//
-// A report whose result is unknown is sent again, so a run without an ID may be recorded twice.
+// ReportRun records a run's start, or its end, which counts as a ping. run.Host defaults to this host.
+// Set run.ID, so that retries are safe.
 func (c *Client) ReportRun(ctx context.Context, id string, o PingOptions, run wire.RunReport) (*wire.Job, error) {
 	if run.Once && run.FiredAt == 0 { // so that a late retry claims no later run
 		run.FiredAt = wire.Time(time.Now().UnixMilli())

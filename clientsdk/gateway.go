@@ -32,7 +32,7 @@ var (
 // GatewayConfig tunes a [Gateway].
 type GatewayConfig struct {
 	Leases  int           // limit (default 100,000)
-	Batch   int           // per request (default 1,000)
+	Batch   int           // per request (default 1,000, at most 10,000)
 	Workers int           // concurrent requests (default 2)
 	Linger  time.Duration // wait to fill a batch (default 20 ms; negative: none)
 	TTL     time.Duration // shortest among leases passed to Track (default 10 s)
@@ -129,8 +129,8 @@ func (g *Gateway) Close() error {
 	return nil
 }
 
-// Grant registers a device and tracks its lease. A full or closed gateway may return an untracked grant
-// with the error.
+// Grant registers a device and tracks its lease. A port needs the device's address. A full or closed
+// gateway may return an untracked grant with the error.
 func (g *Gateway) Grant(ctx context.Context, id string, reg wire.Registration) (*wire.Grant, error) {
 	if err := g.checkUsable(); err != nil {
 		return nil, err

@@ -16,7 +16,7 @@ import (
 // InboxConfig tunes [Client.Inbox].
 type InboxConfig struct {
 	Workers int           // concurrent handlers (default 1); several keep no order
-	Batch   int           // messages read ahead (default 100)
+	Batch   int           // messages read ahead (default 100, at most 1,000)
 	Wait    time.Duration // of one long poll (default 20 s)
 
 	OnGap func(wire.Gap) // reports messages that expired unread

@@ -18,12 +18,12 @@ import (
 
 // Message is a message to send, with a Body or Binary of at most 64 KiB.
 type Message struct {
-	ID     string // a UUID (default random); the mailbox drops duplicates
+	ID     string // a UUID (default random); duplicates are dropped until 24 h after it ends
 	From   string // for the reader; at most 128 bytes
 	Body   any    // encoded as JSON
 	Binary []byte
 	TTL    time.Duration // default 24 h, at most 30 days
-	Strict bool          // later messages wait for this one, even with several workers
+	Strict bool          // later messages wait for this one, even with several workers; not for tickets
 }
 
 // ErrMessageExpired says that a message's TTL ran out while Send was retrying.
