@@ -106,7 +106,7 @@ func TestTheDefaultLogHasWhatNobodyIsTold(t *testing.T) {
 			_, _ = l.Leave(ended)
 		}, ""},
 		{"closed before the grant", func(t *testing.T, b *bench) {
-			b.all(func(n *modelNode) { n.delay = time.Second })
+			b.all(func(n *modelNode) { n.delay = 100 * time.Millisecond })
 			b.client.Start(t.Context(), Registration{})
 			_ = b.client.Close()
 		}, ""},

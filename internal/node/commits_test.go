@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"sync"
 	"testing"
 	"time"
@@ -55,7 +56,7 @@ func (c *cluster) keepAlive(count int, ttl time.Duration) (finish func()) {
 			}
 		})
 	}
-	sdk, err := clientsdk.New(clientsdk.Config{Transport: c.client.Transport, Endpoints: []string{"http://" + testHost(len(names)) + ":7700"}})
+	sdk, err := clientsdk.New(clientsdk.Config{Transport: c.client.Transport, Endpoints: []string{"http://" + testHost(len(names)) + ":7700"}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		c.t.Fatal(err)
 	}

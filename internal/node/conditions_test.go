@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"net/http"
 	"strconv"
@@ -242,7 +243,7 @@ func (r *trial) stayQuiet() {
 // startHolders registers leases that SDK clients with default settings renew.
 func (r *trial) startHolders(ctx context.Context) (closeAll func()) {
 	for i, ttl := range r.ttls {
-		sdk, err := clientsdk.New(clientsdk.Config{Transport: r.client.Transport, Endpoints: r.hosts})
+		sdk, err := clientsdk.New(clientsdk.Config{Transport: r.client.Transport, Endpoints: r.hosts, Logger: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			r.t.Fatal(err)
 		}

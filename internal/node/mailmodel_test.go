@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -170,7 +171,7 @@ func (w *mailWorld) dialFrom(host string, session bool) *clientsdk.Client {
 		defer cancel()
 		return w.peers.Host(host).Dial(ctx, addr)
 	}
-	sdk, err := clientsdk.New(clientsdk.Config{Endpoints: mailNodeHosts, Session: session, Transport: &http.Transport{DialContext: dial}})
+	sdk, err := clientsdk.New(clientsdk.Config{Endpoints: mailNodeHosts, Session: session, Transport: &http.Transport{DialContext: dial}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		panic(err) // the configuration is constant
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -127,6 +128,7 @@ func TestReadersLeaveANodeThatIsCutOff(t *testing.T) {
 				a := &asked{RoundTripper: c.client.Transport, end: end}
 				sdk, err := clientsdk.New(clientsdk.Config{
 					Transport: a, Endpoints: []string{"http://10.0.0.1:7700", "http://10.0.0.2:7700", "http://10.0.0.3:7700"},
+					Logger: slog.New(slog.DiscardHandler),
 				})
 				if err != nil {
 					c.t.Fatal(err)

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"log/slog"
 	"net/http"
 	"path"
 	"sync"
@@ -38,6 +39,7 @@ func TestClientsLeaveANodeThatIsCutOff(t *testing.T) {
 				at := &waitingAt{RoundTripper: c.client.Transport, host: map[string]string{}}
 				sdk, err := clientsdk.New(clientsdk.Config{
 					Transport: at, Endpoints: []string{"http://10.0.0.1:7700", "http://10.0.0.2:7700", "http://10.0.0.3:7700"},
+					Logger: slog.New(slog.DiscardHandler),
 				})
 				if err != nil {
 					t.Fatal(err)

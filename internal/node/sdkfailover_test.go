@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"io"
+	"log/slog"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -24,6 +25,7 @@ func (c *cluster) dialAllNodes(transport sdkTransport) *clientsdk.Client {
 	for _, r := range c.nodes {
 		cfg.Endpoints = append(cfg.Endpoints, r.host)
 	}
+	cfg.Logger = slog.New(slog.DiscardHandler)
 	sdk, err := clientsdk.New(cfg)
 	if err != nil {
 		c.t.Fatal(err)

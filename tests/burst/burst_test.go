@@ -6,6 +6,7 @@ package burst_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptrace"
 	"os"
@@ -92,6 +93,7 @@ func start(b *testing.B, binary string, nodes int, secured bool) clientsdk.Confi
 }
 
 func dial(b *testing.B, config clientsdk.Config) *clientsdk.Client {
+	config.Logger = slog.New(slog.DiscardHandler)
 	c, err := clientsdk.New(config)
 	if err != nil {
 		b.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"slices"
 	"testing"
@@ -85,7 +86,7 @@ func TestThreeNodesKeepLeasesAndMessagesThroughAFailover(t *testing.T) {
 
 func connect(t *testing.T, endpoints ...string) *clientsdk.Client {
 	t.Helper()
-	client, err := clientsdk.New(clientsdk.Config{Endpoints: endpoints, Retry: clientsdk.Retry{Tries: 100}})
+	client, err := clientsdk.New(clientsdk.Config{Endpoints: endpoints, Retry: clientsdk.Retry{Tries: 100}, Logger: slog.New(slog.DiscardHandler)})
 	must(t, err)
 	t.Cleanup(func() { client.Close() })
 	return client

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -113,7 +114,7 @@ func startContest(t *testing.T, binary, self string) *contest {
 	t.Cleanup(c.close)
 	c.cluster.Start()
 	c.awaitCluster()
-	c.client, err = clientsdk.New(clientsdk.Config{Endpoints: c.cluster.Endpoints()})
+	c.client, err = clientsdk.New(clientsdk.Config{Endpoints: c.cluster.Endpoints(), Logger: slog.New(slog.DiscardHandler)})
 	c.must(err)
 	t.Cleanup(func() { c.client.Close() })
 	for i, h := range c.hosts[nodes:] {

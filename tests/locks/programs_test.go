@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"net"
 	"os"
@@ -116,7 +117,9 @@ func runProgram(args []string) (code int, err error) {
 
 // lead takes one turn after another until it loses the lock or ctx ends.
 func lead(ctx context.Context, w writer) (code int, err error) {
-	client, err := clientsdk.New(clientsdk.ConfigFromEnv())
+	config := clientsdk.ConfigFromEnv()
+	config.Logger = slog.New(slog.DiscardHandler)
+	client, err := clientsdk.New(config)
 	if err != nil {
 		return 1, err
 	}

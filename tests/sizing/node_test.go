@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"os"
 	"slices"
@@ -52,6 +53,7 @@ func startNode(b *testing.B, binary string, flags ...string) *node {
 	config := clientsdk.Config{Endpoints: cluster.Addrs(), Token: cluster.AdminToken}
 	resolved, err := credentials.Of(config)
 	check(b, err)
+	config.Logger = slog.New(slog.DiscardHandler)
 	client, err := clientsdk.New(config)
 	check(b, err)
 	b.Cleanup(func() { client.Close() })

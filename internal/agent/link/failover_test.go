@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
@@ -61,6 +62,7 @@ func (d *detours) connect(a *agent, addr string) *agent {
 	a.config.TTL = packagedTTL
 	servers := failover.New(failover.Config{Client: config, Dir: a.config.Dir, TTL: a.config.TTL, Logger: a.config.Logger})
 	config.WrapTransport = servers.Wrap
+	config.Logger = slog.New(slog.DiscardHandler)
 	a.config.Client = must(clientsdk.New(config))
 	a.c.t.Cleanup(func() { a.config.Client.Close(); servers.Close(); transport.CloseIdleConnections() })
 	a.Link = must(New(a.config))

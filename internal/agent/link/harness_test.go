@@ -83,7 +83,7 @@ func inCluster(t *testing.T, size int, cfg config.Config, f func(t *testing.T, c
 func (c *cluster) client(host string, wrap func(http.RoundTripper) http.RoundTripper) *clientsdk.Client {
 	network := c.peers.Host(host)
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return network.Dial(ctx, addr) }}
-	client := must(clientsdk.New(clientsdk.Config{Endpoints: c.hosts, Transport: transport, WrapTransport: wrap}))
+	client := must(clientsdk.New(clientsdk.Config{Endpoints: c.hosts, Transport: transport, WrapTransport: wrap, Logger: slog.New(slog.DiscardHandler)}))
 	c.t.Cleanup(func() { client.Close(); transport.CloseIdleConnections() })
 	return client
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime"
 	"slices"
 	"sync"
@@ -73,7 +74,7 @@ type contender struct {
 func (c contender) Close() { c.close() }
 
 func (r *rollcall) openContender(_ context.Context, number int, lock string) (contender, error) {
-	c, err := clientsdk.New(clientsdk.Config{Endpoints: []string{"http://" + r.hosts[number%len(r.hosts)]}})
+	c, err := clientsdk.New(clientsdk.Config{Endpoints: []string{"http://" + r.hosts[number%len(r.hosts)]}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return contender{}, err
 	}
