@@ -5,15 +5,17 @@ import (
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/sha256"
 	"crypto/x509"
+	"encoding/base64"
+	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"time"
-
-	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/textfile"
@@ -46,12 +48,12 @@ func SignTicket(key []byte, claims TicketClaims) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("sign a ticket: %w", err)
 	}
-	private, method, err := parseTicketKey(key)
+	signer, err := parseTicketKey(key)
 	if err != nil {
 		return "", fmt.Errorf("sign a ticket: %w", err)
 	}
 
-	ticket, err := jwt.NewWithClaims(method, payload).SignedString(private)
+	ticket, err := signer.signJWT(payload)
 	if err != nil {
 		return "", fmt.Errorf("sign a ticket: %w", err)
 	}
@@ -62,7 +64,7 @@ func SignTicket(key []byte, claims TicketClaims) (string, error) {
 	return ticket, nil
 }
 
-func (c *TicketClaims) payload(now time.Time) (jwt.MapClaims, error) {
+func (c *TicketClaims) payload(now time.Time) (map[string]any, error) {
 	if c.Owner == "" {
 		return nil, errors.New("set TicketClaims.Owner to the id of the user")
 	}
@@ -71,7 +73,7 @@ func (c *TicketClaims) payload(now time.Time) (jwt.MapClaims, error) {
 		return nil, fmt.Errorf("the TTL is %v, want a second to an hour", ttl)
 	}
 
-	payload := jwt.MapClaims{
+	payload := map[string]any{
 		"aud": wire.TicketAudience + cmp.Or(c.Namespace, os.Getenv("ROLLCALL_NS"), wire.DefaultNS),
 		"sub": c.Owner,
 		"iat": now.Unix(), // a kick refuses the tickets that were issued before it
@@ -92,11 +94,46 @@ func (c *TicketClaims) payload(now time.Time) (jwt.MapClaims, error) {
 	return payload, nil
 }
 
+// ticketSigner is a private key. It writes the JWT itself, so that programs that sign no tickets
+// depend on no JWT library.
+type ticketSigner struct {
+	algorithm string
+	sign      func(message []byte) ([]byte, error)
+}
+
+func (s *ticketSigner) signJWT(payload map[string]any) (string, error) {
+	claims, err := json.Marshal(payload)
+	if err != nil {
+		return "", fmt.Errorf("encode the profile: %w", err)
+	}
+
+	encode := base64.RawURLEncoding.EncodeToString
+	header := fmt.Appendf(nil, `{"alg":%q,"typ":"JWT"}`, s.algorithm)
+	signed := encode(header) + "." + encode(claims)
+
+	signature, err := s.sign([]byte(signed))
+	return signed + "." + encode(signature), err
+}
+
+// signES256 returns the two numbers of the signature with 32 bytes each (RFC 7518, section 3.4).
+func signES256(key *ecdsa.PrivateKey, message []byte) ([]byte, error) {
+	digest := sha256.Sum256(message)
+	r, s, err := ecdsa.Sign(rand.Reader, key, digest[:])
+	if err != nil {
+		return nil, err
+	}
+
+	signature := make([]byte, 64)
+	r.FillBytes(signature[:32])
+	s.FillBytes(signature[32:])
+	return signature, nil
+}
+
 // parseTicketKey returns the first private key of a PEM file. Its errors never quote the file.
-func parseTicketKey(content []byte) (any, jwt.SigningMethod, error) {
+func parseTicketKey(content []byte) (*ticketSigner, error) {
 	text, err := textfile.Normalize(content)
 	if err != nil {
-		return nil, nil, errTicketKey
+		return nil, errTicketKey
 	}
 
 	// openssl ecparam writes a block of parameters before the key.
@@ -111,12 +148,14 @@ func parseTicketKey(content []byte) (any, jwt.SigningMethod, error) {
 
 		switch key := key.(type) {
 		case ed25519.PrivateKey:
-			return key, jwt.SigningMethodEdDSA, nil
+			sign := func(message []byte) ([]byte, error) { return ed25519.Sign(key, message), nil }
+			return &ticketSigner{algorithm: wire.AlgorithmEdDSA, sign: sign}, nil
 		case *ecdsa.PrivateKey:
 			if key.Curve == elliptic.P256() {
-				return key, jwt.SigningMethodES256, nil
+				sign := func(message []byte) ([]byte, error) { return signES256(key, message) }
+				return &ticketSigner{algorithm: wire.AlgorithmES256, sign: sign}, nil
 			}
 		}
 	}
-	return nil, nil, errTicketKey
+	return nil, errTicketKey
 }
