@@ -1,9 +1,30 @@
-// Package clientsdk is the Go client of rollcall. Most programs use it for one of three jobs.
-// Each begins with a [Client]:
+// Package clientsdk is the Go client of rollcall. A process needs one [Client]:
 //
-//	client, err := clientsdk.New(clientsdk.ConfigFromEnv().WithEnvNamespace())
+//	client, err := clientsdk.New(clientsdk.ConfigFromEnv())
+//	defer client.Close()
 //
-// # Run a job in only one process
+// # Be found
+//
+// A lease says that its holder is alive. [Client.Serve] keeps one while an HTTP server runs, and
+// stops at SIGTERM without failing a request:
+//
+//	err := client.Serve(ctx, clientsdk.Registration{Service: "web"}, &http.Server{Addr: ":8080", Handler: handler})
+//
+// Any other program calls [Client.Register]. A lease that ends without [Lease.Leave] raises an alert.
+//
+//	lease, err := client.Register(ctx, clientsdk.Registration{Service: "worker"})
+//	defer lease.Leave(context.Background())
+//
+// # Find a service
+//
+// [Client.View] keeps a local list of the instances. Package balancer spreads requests over them:
+//
+//	view, err := client.View(ctx, clientsdk.Query{Service: "web"})
+//	transport, err := balancer.New(view, balancer.Config{})
+//	web := &http.Client{Transport: transport}
+//	response, err := web.Get("http://web/orders")
+//
+// # Let only one run
 //
 // [Client.Lead] waits for a lock, and ends the function's context before the next holder can
 // start. The epoch grows with each holder, so a store can refuse one that was paused.
@@ -12,55 +33,35 @@
 //		return runJobs(ctx, epoch)
 //	})
 //
-// # Call the instances of a service
+// # Send and read mail
 //
-// [Client.View] keeps a local list of the instances, also while the cluster is unreachable.
-// Package [github.com/rollcall/rollcall/clientsdk/balancer] spreads requests over them.
+// Each id has a mailbox, which outlasts its leases. [Client.Send] writes to it, and the id's holder
+// reads it with [Client.Inbox]. Set Registration.ID to find the same mailbox after a restart.
 //
-//	view, err := client.View(ctx, clientsdk.Query{Service: "web"})
-//	transport, err := balancer.New(view, balancer.Config{})
-//	web := &http.Client{Transport: transport}
-//	response, err := web.Get("http://web/orders")
+// # See who is online
 //
-// # Register a service, and stop without failing a request
+// A lease with an Owner is a device of that person, and [Lease.AddChild] joins a room.
+// [Client.Follow] says who is online. [SignTicket] lets a user's browser in.
 //
-// [Client.Serve] keeps a lease while an HTTP server runs. At SIGTERM it drains, waits for load
-// balancers and running requests, and leaves. The program must then exit.
+// # Hear when something dies
 //
-//	err := client.Serve(ctx, clientsdk.Registration{Service: "web"}, &http.Server{Addr: ":8080", Handler: handler})
+// [Client.Watch] delivers each change of leases. A periodic job calls [Client.Ping], and raises an
+// alert when it is overdue.
 //
-// Other programs call [Client.Register], which returns the [Lease], and defer [Lease.Leave].
+// # Contexts and errors
 //
-// The folder docs/examples of the repository has these three as whole programs. Package
-// [github.com/rollcall/rollcall/clientsdk/rollcalltest] runs a server inside your tests.
+// The context of Register, Acquire or View bounds only the wait; the result lasts until you end it.
+// Leases, locks, views and inboxes retry through outages. Other calls fail after a few attempts.
 //
-// # Leases
+// [errors.Is] says what happened: it matches [ErrLockLost] and the like, and the cluster's refusals,
+// such as [wire.CodeIDTaken]. [errors.As] finds the details in a [*wire.Problem] or a [*LostError].
 //
-// A lease is renewed every third of its TTL, which this documentation calls T. After a
-// failure the next endpoint is asked. If a registered lease expires all the same, it is
-// registered again, and the program is told why it was lost. A lock is not acquired again.
-// A node may delay a scheduled renewal by up to T/30, so that many share one commit. If many
-// renewals of a client are due together, they share one request.
+// # Other packages
 //
-// The cluster alone decides which leases are alive. A holder can only know for how long its
-// lease is certainly valid: [Lease.Valid] returns false as soon as T has passed since the
-// last acknowledged renewal was sent. The time in which the machine sleeps counts too.
+//   - [github.com/rollcall/rollcall/api/wire]: the types that the cluster sends
+//   - [github.com/rollcall/rollcall/clientsdk/balancer]: HTTP load balancing
+//   - [github.com/rollcall/rollcall/clientsdk/admin]: the calls of operators
+//   - [github.com/rollcall/rollcall/clientsdk/rollcalltest]: a node for your tests
 //
-// # Presence
-//
-// A lease with an Owner is a device of that person. [Client.Owner] and [Client.Follow] say who
-// is online. [Lease.AddChild] registers a lease that needs no heartbeats and ends with its
-// parent, such as the membership of a room or a device behind a gateway.
-//
-// # Other calls
-//
-// A [Gateway] renews the leases of many devices that cannot send heartbeats to the cluster
-// themselves. [Client.Watch] reports every change of leases. [Client.Send] and
-// [Client.Inbox] exchange messages. [Client.Alive], [Client.Services], [Client.Lease] and
-// [Client.History] read the state of the cluster, and other methods are for operators.
-//
-// All requests go over HTTP. With Config.Session, leases and messages use one WebSocket
-// instead, and HTTP while there is none.
-//
-// The package imports the standard library, api/wire, gorilla/websocket and golang.org/x/text.
+// The repository's folder docs/examples has whole programs.
 package clientsdk
