@@ -256,6 +256,15 @@ test-python-short: build ## a short form of the Python client's tests, with the 
 	cd clientsdk/python && TMPDIR=$(SCRATCH) PYTHONPATH=$$PWD/src PYTHONDONTWRITEBYTECODE= \
 		$(if $(findstring /,$(PYTHON)),'$(abspath $(PYTHON))',$(or $(PYTHON),python3)) -m pytest --quiet $(PYTHON_SHORT:%=tests/%) $(TESTFLAGS)
 
+# No version is pinned, so that a fresh clone finds out what a new release breaks.
+dist/newest:
+	micromamba create --quiet --yes --prefix '$(CURDIR)/$@' --override-channels --channel conda-forge nodejs python pytest
+
+.PHONY: test-newest
+test-newest: build dist/newest ## the short forms of both clients' tests on conda-forge's newest Node.js and Python; needs micromamba
+	dist/newest/bin/node --version && dist/newest/bin/python --version
+	PATH='$(CURDIR)/dist/newest/bin':$$PATH $(MAKE) -o build test-js-short test-python-short
+
 .PHONY: test-python-servers
 test-python-servers: build ## the recipes of the Python client; needs Debian's celery, gunicorn, uwsgi-plugin-python3 and python3-{fastapi,pytest,uvicorn}
 	cd clientsdk/python && TMPDIR=$(SCRATCH) PYTHONPATH=$$PWD/src /usr/bin/python3 -m pytest --quiet tests/servers.py $(TESTFLAGS)
