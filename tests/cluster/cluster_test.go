@@ -1,4 +1,4 @@
-// Package cluster_test is the one test of real processes in make test. The others are in
+// Package cluster_test has the few tests of real processes in make test. The others are in
 // tests/e2e, and need the build tag e2e.
 package cluster_test
 
@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"slices"
@@ -28,8 +29,14 @@ const (
 // TestMain lets the test binary stand in for rollcall. That saves linking the program, and go test
 // sees every change of the server, so it never reports an outdated result from its cache.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == "server" {
-		os.Exit(cli.Run("", os.Args[1:], os.Stdout, os.Stderr))
+	if len(os.Args) > 1 {
+		switch os.Args[1] {
+		case "server", "register", "run":
+			os.Exit(cli.Run("", os.Args[1:], os.Stdout, os.Stderr))
+		case "idle": // a command for run, which lasts until its input ends
+			_, _ = io.Copy(io.Discard, os.Stdin)
+			return
+		}
 	}
 	os.Exit(m.Run())
 }

@@ -70,6 +70,11 @@ func drive(ctx context.Context, session bool, role, name string) error {
 		err = listen(ctx, client, clientsdk.Registration{ID: name})
 	case "device":
 		err = listen(ctx, client, clientsdk.Registration{ID: name, Owner: name, TTL: ttlFromEnv()})
+	case "port":
+		var lease *clientsdk.Lease
+		if lease, err = client.Register(ctx, clientsdk.Registration{ID: name, Address: ":8081"}); err == nil {
+			_, err = lease.Update(ctx, wire.Patch{Meta: &map[string]string{"zone": "a"}})
+		}
 	case "try":
 		err = try(ctx, client, name)
 	case "cron":

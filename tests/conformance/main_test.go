@@ -16,6 +16,7 @@
 //   - listen registers NAME and prints "got-BODY" for each message. It fails the first attempt of "flaky" and the
 //     first six of "open", gives "nonsense" up, and handles "slow" until it reads the line "continue".
 //   - device is like listen, with NAME as its owner too. DRIVER_TTL_MS sets its TTL.
+//   - port registers NAME with only a port, and replaces its meta with {"zone":"a"}.
 //   - watch prints the type and the id of each event of the service NAME.
 //   - fleet starts clients one after another, within a third of the TTL. Each holds leases and locks whose names
 //     begin with NAME, and prints "told" for a lock that it loses. DRIVER_FLEET has the three numbers.

@@ -97,6 +97,9 @@ try {
     await listen(await client.register({ id: name }));
   } else if (role === 'device') {
     await listen(await client.register({ id: name, owner: name, ttl: Number(process.env.DRIVER_TTL_MS) || undefined }));
+  } else if (role === 'port') {
+    const lease = await client.register({ id: name, port: 8081 });
+    await lease.update({ meta: { zone: 'a' } });
   } else if (role === 'command') {
     await command(client, name);
   } else if (role === 'fleet') {

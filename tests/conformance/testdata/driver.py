@@ -97,6 +97,8 @@ def drive(client, role, name):
     elif role == "device":
         options = {"ttl": int(ms) / 1000} if (ms := os.getenv("DRIVER_TTL_MS")) else {}
         listen(client.start(name, owner=name, **options).messages())
+    elif role == "port":
+        client.register(name, address=":8081").update(meta={"zone": "a"})
     elif role == "command":
         command(client, name)
     elif role == "fleet":

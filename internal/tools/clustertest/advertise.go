@@ -1,0 +1,26 @@
+package clustertest
+
+import (
+	"net"
+	"testing"
+
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
+)
+
+// NewAdvertising prepares one node that listens on loopback, but advertises another address of this
+// machine, which it returns. It skips the test on a machine without one.
+func NewAdvertising(t testing.TB, binary string) (c *Cluster, host string) {
+	t.Helper()
+	addrs, err := net.InterfaceAddrs()
+	check(t, err)
+
+	for _, addr := range addrs {
+		if own, ok := addr.(*net.IPNet); ok && own.IP.IsGlobalUnicast() {
+			host = own.IP.String()
+			return New(t, localcluster.Config{Binary: binary, Size: 1, Args: []string{"--advertise", host}}), host
+		}
+	}
+
+	t.Skip("this machine has only loopback addresses")
+	return nil, ""
+}
