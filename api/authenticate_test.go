@@ -221,7 +221,7 @@ func TestManyWrongTokensCostLittleAndHideNothing(t *testing.T) {
 			t.Error("a refusal of another kind is missing from the audit log")
 		}
 		time.Sleep(time.Minute)
-		g.authorizeCode(wrong, "a")
+		_ = g.authorizeCode(wrong, "a")
 		unknown := g.auditLines("reason", wire.ReasonUnknownToken)
 		if n := len(unknown); n+int(unknown[n-1].number(t, "omitted")) != asked+1 {
 			t.Errorf("%d lines for %d refusals; the last: %v", n, asked+1, unknown[n-1])

@@ -71,8 +71,10 @@ func (s *Service) completeProxyGrant(from netip.Addr, c *registry.Grant) {
 // completeChange returns the address for a patch or a ping, in which nil keeps the lease's value and ""
 // clears the address. It calls current only if the result depends on the lease.
 func (s *Service) completeChange(from netip.Addr, address *string, port *uint16, current func() (registry.Spec, error)) (*string, error) {
+	setsPort := port != nil && *port != 0
+
 	switch {
-	case address == nil && (port == nil || *port == 0 || !from.IsLoopback()):
+	case address == nil && (!setsPort || !from.IsLoopback()):
 		return nil, nil
 
 	case address == nil:
