@@ -77,6 +77,9 @@ type Config struct {
 	// NodeName names the shared node: the catalog node of all leases and of everything that
 	// is registered under /v1/agent. DefaultNodeName.
 	NodeName string
+	// Host is the address of the services that programs on this machine register without one.
+	// The default is their loopback address.
+	Host string
 	// ShortIndexes keeps indexes below 10^14; see registry.ShortIndex. An agent always does.
 	ShortIndexes bool
 	// NoPort says that the server gets only the requests of agents. It then mirrors no leases but

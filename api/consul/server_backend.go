@@ -1,6 +1,7 @@
 package consul
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -66,9 +67,13 @@ func (*Server) editRecord(r *request, edit editFunc, key string, change func(*ca
 // keyOfCheck gives each check its own record, because all clients share the node.
 func (*Server) keyOfCheck(id string) string { return catalog.CheckPrefix + catalog.LeaseID(id) }
 
-// defaultHost returns the client's address, because the shared node is no machine.
-func (*Server) defaultHost(r *request) string {
+// defaultHost returns the client's address, because the shared node is no machine. Other machines
+// reach a client on loopback at this server's host.
+func (s *Server) defaultHost(r *request) string {
 	host, _, _ := net.SplitHostPort(r.RemoteAddr)
+	if net.ParseIP(host).IsLoopback() {
+		return cmp.Or(s.cfg.Host, host)
+	}
 	return host
 }
 

@@ -2,8 +2,10 @@ package cluster_test
 
 import (
 	"context"
+	"net/http"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -48,5 +50,26 @@ func TestCommandsBesideANodePublishItsAddress(t *testing.T) {
 			}
 		}
 		input.Close()
+	}
+}
+
+func TestConsulServiceBesideANodeHasItsAddress(t *testing.T) {
+	self, err := os.Executable()
+	must(t, err)
+	consul := localcluster.Loopback(clustertest.Port(t))
+	cluster, host := clustertest.NewAdvertising(t, self, "--consul-addr", consul)
+	clustertest.Await(t, timeout, cluster.Start().WaitReady)
+
+	url := "http://" + consul + "/v1/agent/service/register"
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodPut, url, strings.NewReader(`{"Name":"web","Port":8081}`))
+	must(t, err)
+	response, err := http.DefaultClient.Do(request)
+	must(t, err)
+	response.Body.Close()
+
+	lease, err := connect(t, cluster.Endpoints()...).Lease(t.Context(), "web")
+	must(t, err)
+	if lease.Address != host {
+		t.Errorf("got the address %q, want %q", lease.Address, host)
 	}
 }

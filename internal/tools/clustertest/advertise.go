@@ -9,7 +9,7 @@ import (
 
 // NewAdvertising prepares one node that listens on loopback, but advertises another address of this
 // machine, which it returns. It skips the test on a machine without one.
-func NewAdvertising(t testing.TB, binary string) (c *Cluster, host string) {
+func NewAdvertising(t testing.TB, binary string, args ...string) (c *Cluster, host string) {
 	t.Helper()
 	addrs, err := net.InterfaceAddrs()
 	check(t, err)
@@ -17,7 +17,8 @@ func NewAdvertising(t testing.TB, binary string) (c *Cluster, host string) {
 	for _, addr := range addrs {
 		if own, ok := addr.(*net.IPNet); ok && own.IP.IsGlobalUnicast() {
 			host = own.IP.String()
-			return New(t, localcluster.Config{Binary: binary, Size: 1, Args: []string{"--advertise", host}}), host
+			args = append([]string{"--advertise", host}, args...)
+			return New(t, localcluster.Config{Binary: binary, Size: 1, Args: args}), host
 		}
 	}
 
