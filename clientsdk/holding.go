@@ -16,7 +16,7 @@ type (
 )
 
 // key returns holding.Options.Key.
-func (r Registration) key() string { return private.Of(r).Key }
+func (r Registration) key() string { return private.Of(r.registrationShared).Key }
 
 // leaseInternals implements holding.Lease.
 type leaseInternals struct{ lease *Lease }

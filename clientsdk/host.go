@@ -12,7 +12,8 @@ import (
 // withHost returns reg with the name of this machine in its meta, so that an alert can say where
 // its holder ran. Other people can read the meta of a person's device, and a child may belong to one.
 func (c *Client) withHost(reg Registration) Registration {
-	if reg.Owner == "" && reg.Parent == nil && !private.Of(reg).NoHost && c.mayNameHost() {
+	mayBePersonal := reg.Owner != "" || reg.Parent != nil
+	if !mayBePersonal && !private.Of(reg).NoHost && c.mayNameHost() {
 		reg.Meta = hostname.AddTo(reg.Meta, wire.MaxMetaPairs)
 	}
 	return reg

@@ -180,7 +180,7 @@ func (k *keeper) giveBackUnknown(err error, abandoned bool) {
 func (k *keeper) recordLoss(ctx context.Context, gone *LostError) error {
 	reg := k.lease.currentRegistration()
 	gone.lapsed = gone.cause == wire.CauseLeft && k.client.config.Ticket != nil
-	gone.Final = reg.SingleEpoch || reg.key() != "" || !gone.mayReclaim() && !reg.Reclaim || gone.Certificate != nil && gone.Certificate.WithParent
+	gone.Final = reg.endsForGood(gone)
 	k.lease.markEnded(gone)
 	k.watchEpochEnd(0)
 	queueCallback(k.lease, "OnLost", reg.OnLost, gone)
@@ -196,6 +196,17 @@ func (k *keeper) recordLoss(ctx context.Context, gone *LostError) error {
 		return nil
 	}
 	return k.standByForID(ctx)
+}
+
+// endsForGood reports whether the lease is not registered again after this loss.
+func (r *Registration) endsForGood(gone *LostError) bool {
+	if r.SingleEpoch || r.key() != "" {
+		return true
+	}
+	if gone.Certificate != nil && gone.Certificate.WithParent {
+		return true
+	}
+	return !gone.mayReclaim() && !r.Reclaim
 }
 
 // standByForID waits before the client registers an id again that another process has

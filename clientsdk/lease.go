@@ -254,7 +254,8 @@ func (c *Client) newLease(ctx context.Context, reg Registration, lock lockReques
 
 // start begins to keep the lease. If wait ends before the first grant, the lease is abandoned.
 func (l *Lease) start(wait context.Context) {
-	c, k, reg := l.client, l.keeper, &l.reg
+	c, k := l.client, l.keeper
+	reg := &l.reg
 	if reg.OnState != nil || reg.OnLost != nil || reg.OnQuality != nil {
 		l.startCallbacks()
 	}
@@ -563,7 +564,8 @@ func patchedMeta(before map[string]string, p wire.Patch) map[string]string {
 	host, had := before[hostname.MetaKey]
 	_, has := meta[hostname.MetaKey]
 	_, changed := changes[hostname.MetaKey]
-	if had && !has && !changed && len(meta) < wire.MaxMetaPairs {
+	droppedUnasked := had && !has && !changed
+	if droppedUnasked && len(meta) < wire.MaxMetaPairs {
 		meta[hostname.MetaKey] = host
 	}
 	return meta

@@ -4,7 +4,7 @@ import "time"
 
 // The environment variables that the SDK and the commands read.
 const (
-	EnvAddr      = "ROLLCALL_ADDR"       // endpoints, comma-separated
+	EnvAddr      = "ROLLCALL_ADDR" // endpoints, comma-separated
 	EnvNamespace = "ROLLCALL_NS"
 	EnvToken     = "ROLLCALL_TOKEN"      // bearer token
 	EnvTokenFile = "ROLLCALL_TOKEN_FILE" // path of a file with the token
