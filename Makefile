@@ -258,7 +258,7 @@ test-python-short: build ## a short form of the Python client's tests, with the 
 
 # No version is pinned, so that a fresh clone finds out what a new release breaks.
 dist/newest:
-	micromamba create --quiet --yes --prefix '$(CURDIR)/$@' --override-channels --channel conda-forge nodejs python pytest
+	$(CONDA_CREATE) $(CURDIR)/$@ nodejs python pytest || { rm -rf dist/newest; false; }
 
 .PHONY: test-newest
 test-newest: build dist/newest ## the short forms of both clients' tests on conda-forge's newest Node.js and Python; needs micromamba

@@ -88,11 +88,13 @@ func TestTicketHasOnlyTheGivenClaims(t *testing.T) {
 		{"shop", clientsdk.TicketClaims{Owner: "ann", TTL: time.Hour}, 3600, "map[aud:rollcall:shop sub:ann]"},
 		{"shop", clientsdk.TicketClaims{Owner: "ann", Namespace: "chat"}, 300, "map[aud:rollcall:chat sub:ann]"},
 		{
-			"", clientsdk.TicketClaims{Owner: "ann", Listen: []string{"a"}, See: []string{"b"}, Follow: []string{"c"}, Send: []string{"d"}},
+			"",
+			clientsdk.TicketClaims{Owner: "ann", Listen: []string{"a"}, See: []string{"b"}, Follow: []string{"c"}, Send: []string{"d"}},
 			300, "map[aud:rollcall:default follow:[c] listen:[a] see:[b] send:[d] sub:ann]",
 		},
 		{
-			"", clientsdk.TicketClaims{Owner: "ann", Follow: []string{"bob"}, Send: []string{"bob"}},
+			"",
+			clientsdk.TicketClaims{Owner: "ann", Follow: []string{"bob"}, Send: []string{"bob"}},
 			300, "map[aud:rollcall:default follow:[bob] send:follow sub:ann]",
 		},
 	} {
