@@ -13,7 +13,7 @@ var errStale = errors.New("a leader with a newer epoch has written to the store"
 type store string
 
 // recordRun writes the time of a run, unless a higher epoch has written before. The check and
-// the write share a transaction, as in: UPDATE jobs SET ran = now(), epoch = $1 WHERE epoch <= $1.
+// the write share a transaction. docs/guides/locks.md has the same in SQL.
 func (s store) recordRun(epoch uint64) error {
 	db, err := bbolt.Open(string(s), 0o600, &bbolt.Options{Timeout: 10 * time.Second})
 	if err != nil {

@@ -31,8 +31,6 @@ type namespaceChoice struct {
 	adopted string     // the token's namespace, or that of an earlier run; "" until a node has refused the default one
 	served  string     // the Authorization header of the first request that has succeeded
 	wrote   bool       // a write has succeeded in the default namespace, so the token covers it
-
-	confirmed bool // a node has served the default namespace, or has said that the token covers it
 }
 
 // adopt takes the namespace of a token, and reports whether the command is in it now. A command moves at most
@@ -70,22 +68,6 @@ func (n *namespaceChoice) noteSuccess(authorization string, wrote bool) {
 	if n.served == "" {
 		n.served = authorization
 	}
-}
-
-func (n *namespaceChoice) confirmDefault() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.confirmed = true
-}
-
-// isKnown reports whether the command knows its namespace. n may be nil.
-func (n *namespaceChoice) isKnown() bool {
-	if n == nil {
-		return true
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.adopted != "" || n.confirmed
 }
 
 // current returns the adopted namespace, or "". n may be nil.
@@ -132,9 +114,6 @@ func (t namespaceTransport) RoundTrip(req *http.Request) (*http.Response, error)
 	}
 	if res.StatusCode < http.StatusBadRequest {
 		t.noteSuccess(authorization, namespaced && req.Method != http.MethodGet)
-		if namespaced {
-			t.confirmDefault()
-		}
 	}
 	if res.StatusCode != http.StatusForbidden || !t.adopt(boundNamespaces(peekProblem(res)), authorization) {
 		return res, nil

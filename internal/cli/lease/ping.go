@@ -110,9 +110,6 @@ func (c *pingCommand) run(cmd *cobra.Command, args []string) (err error) {
 			fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: the schedule is read in %s, as TZ or CRON_TZ says, but cron may follow /etc/localtime: add --tz\n", c.ping.TZ)
 		}
 	}
-	if len(job) > 0 {
-		c.LearnNamespace(cmd.Context()) // no warning after a failure, because cron would mail it
-	}
 	switch {
 	case len(job) > 0 && c.recordsRun():
 		return c.recordJob(cmd, id, job)

@@ -131,9 +131,6 @@ func (c *runCommand) runHoldingLease(cmd *cobra.Command, args []string) error {
 	if c.reportRestart {
 		c.reportPredecessor(cmd.Context(), r.Client)
 	}
-	if c.startsFirst() && !c.LearnNamespace(cmd.Context()) {
-		fmt.Fprintln(c.errOut, "rollcall: the command gets no ROLLCALL_NS, because no node has named the token's namespace; if the command needs it, add --ns")
-	}
 	code, err := c.runChildUnderLease(cmd.Context(), r, registration)
 	if err != nil {
 		return err
