@@ -33,10 +33,14 @@
 //		return runJobs(ctx, epoch)
 //	})
 //
+// To serve and lead, call Lead in a goroutine, give both the context of [os/signal.NotifyContext],
+// and wait for both.
+//
 // # Send and read mail
 //
-// Each id has a mailbox, which outlasts its leases. [Client.Send] writes to it, and the id's holder
-// reads it with [Client.Inbox]. Set Registration.ID to find the same mailbox after a restart.
+// Each id has a mailbox, which outlasts its leases. [Client.Send] writes to one, and
+// [Client.SendToService] to those of all instances. The holder reads it with [Client.Inbox], or with
+// the option [ServeInbox]. Set Registration.ID to find the same mailbox after a restart.
 //
 // # See who is online
 //

@@ -43,8 +43,8 @@ func (c InboxConfig) withDefaults() (InboxConfig, error) {
 // idempotent. After an error or a panic the message comes again, with growing pauses, until its TTL is
 // over. It then becomes a dead letter; see also [GiveUp]. Other clients can read the error's text.
 //
-// With one worker, messages come in order, and a failed one holds back the later ones, except for mail
-// from tickets, to services and to people.
+// With one worker, messages come in order. A failing one holds back all later ones, by default for up
+// to 24 h, unless it came from a ticket or was sent to a service or a person.
 //
 // The handler is called only while the lease is certainly held. If another process takes the id, the
 // handler's context ends with a [*LostError].

@@ -45,8 +45,8 @@ const leadReleaseTimeout = 2 * time.Second
 // releases the lock. epoch is a fencing token, greater than those of all earlier holders.
 //
 // The context of run ends with ctx, or when the lock is lost. run must then return within
-// [LockStopMargin]. Lead returns run's error, which wraps ErrLockLost after a loss, or the error of
-// the wait. To stand for election again, call Lead in a loop while the error is ErrLockLost.
+// [LockStopMargin]. Lead returns the error of the wait or of run. After a loss its error wraps
+// ErrLockLost, whatever run returns. To stand for election again, call Lead again.
 //
 // A panic of run is reported to the cluster as a failure. An error is not.
 func (c *Client) Lead(ctx context.Context, name string, run func(ctx context.Context, epoch uint64) error, options ...LockOption) error {

@@ -103,6 +103,7 @@ func (c *Client) SendToOwner(ctx context.Context, owner string, m Message) (*wir
 }
 
 // SendToService is [Client.Send] to each lease that is in a service now, or to each device in a room.
+// An empty service is no error: check the result's Recipients.
 func (c *Client) SendToService(ctx context.Context, service string, m Message) (*wire.Delivered, error) {
 	return sendMessage[wire.Delivered](ctx, c, wire.PathServices+"/"+url.PathEscape(service), transport.Recipient{Service: service}, m)
 }

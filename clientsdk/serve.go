@@ -45,7 +45,7 @@ func ServeShutdownTimeout(d time.Duration) ServeOption {
 
 // Serve runs an HTTP server as an instance of a service. It listens on server.Addr, with TLS if
 // server.TLSConfig is set, and registers in the background, by default with the listener's address.
-// It keeps its lease to itself: to read mail, register another one.
+// To read its mail, pass [ServeInbox].
 //
 // At SIGINT or SIGTERM, or when ctx ends, Serve drains the lease, keeps serving for 5 s, waits for
 // running requests, leaves, and returns nil. A second signal skips the 5 s, and a third aborts the
@@ -81,10 +81,12 @@ func (c *Client) Serve(ctx context.Context, reg Registration, server *http.Serve
 	s.register(detached)
 	ended := make(chan error, 1)
 	go func() { ended <- s.serve(detached) }()
+	inboxFailed, stopInbox := s.startInbox(detached)
 
-	var lost error
+	var lost, failure error
 	select {
 	case <-stop.Done():
+	case failure = <-inboxFailed:
 	case <-s.lease.Done():
 		if lost = s.lease.Err(); s.lease.TTL() == 0 { // it was never granted, so no balancer lists it
 			s.drainWait = 0
@@ -93,6 +95,7 @@ func (c *Client) Serve(ctx context.Context, reg Registration, server *http.Serve
 		if !errors.Is(err, http.ErrServerClosed) {
 			s.leave(detached, err)
 			s.shutDown(abort)
+			stopInbox(abort)
 			return err
 		}
 		ended <- err // the program has called Shutdown itself
@@ -106,12 +109,13 @@ func (c *Client) Serve(ctx context.Context, reg Registration, server *http.Serve
 	drain.Go(func() { s.drain(draining) })
 	backoff.Sleep(hurry, s.drainWait)
 	s.shutDown(abort)
+	stopInbox(abort)
 	endDrain()
 	drain.Wait()
 
 	<-ended
-	s.leave(detached, nil)
-	return lost
+	s.leave(detached, failure)
+	return cmp.Or(lost, failure)
 }
 
 // untilSignal returns a context that also ends at the nth SIGINT or SIGTERM.
@@ -141,7 +145,8 @@ type serving struct {
 	reg      Registration
 	server   *http.Server
 	listener net.Listener
-	lease    *Lease // nil before register
+	lease    *Lease                      // nil before register
+	readMail func(context.Context) error // nil without ServeInbox
 
 	drainWait, shutdownTimeout time.Duration
 
