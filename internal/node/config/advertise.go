@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -71,12 +72,36 @@ func (c *Config) AdvertisedAddr(bound string) (string, error) {
 func (c *Config) LeaseHost(httpBound string) string {
 	for _, bound := range []string{httpBound, c.RaftAddr, c.GossipAddr, c.Consul.Addr, c.DNS.Addr} {
 		host, err := c.AdvertisedHost(bound) // fails if the port is off
-		if err == nil && !isLoopback(host) {
-			return host
+		if err != nil || isLoopback(host) {
+			continue
 		}
+
+		if boundHost, _ := splitAdvertised(bound); c.Advertise == "" && boundHost == "" {
+			interfaces, _ := sockaddr.GetAllInterfaces() // AdvertisedHost has just read them
+			return preferIPv4(host, interfaces)
+		}
+		return host
 	}
 	return ""
 }
+
+// preferIPv4 replaces an IPv6 address by an IPv4 address of the same interface, if there is one,
+// because many programs listen only on IPv4.
+func preferIPv4(host string, interfaces sockaddr.IfAddrs) string {
+	i := slices.IndexFunc(interfaces, func(a sockaddr.IfAddr) bool { return ipOf(a).String() == host })
+	if i < 0 || ipOf(interfaces[i]).To4() != nil {
+		return host
+	}
+
+	for _, other := range interfaces {
+		if ip := ipOf(other); other.Name == interfaces[i].Name && ip.To4() != nil && ip.IsGlobalUnicast() {
+			return ip.String()
+		}
+	}
+	return host
+}
+
+func ipOf(a sockaddr.IfAddr) net.IP { return *(*sockaddr.ToIPAddr(a.SockAddr)).NetIP() }
 
 // ReplaceHost puts an IP address in place of a host name in the addresses to listen on.
 func (c *Config) ReplaceHost(name, ip string) {
