@@ -53,7 +53,7 @@ func (n *Node) openConsul() error {
 	c := n.cfg.ConsulConfig()
 	c.Node, c.Access, c.NoPort = n, n.api, n.cfg.Consul.Addr == ""
 	c.Failing = &n.failing
-	c.Host = n.cfg.LeaseHost(n.HTTPAddr())
+	c.Host = n.cfg.LeaseHost(n.HTTPAddr(), n.opts.advertisedIP)
 	if err := c.Validate(); err != nil && c.NoPort {
 		n.failing.Report(taskAgents, err)
 		n.log.Warn("this node serves no agents until its setting is corrected", "error", err)

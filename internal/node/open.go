@@ -315,7 +315,7 @@ func (n *Node) openAPI() error {
 		Node:    n,
 		Version: n.cfg.Version,
 		Addr:    n.httpAddr,
-		Host:    n.cfg.LeaseHost(n.HTTPAddr()),
+		Host:    n.cfg.LeaseHost(n.HTTPAddr(), n.opts.advertisedIP),
 		Limits: api.Limits{
 			MaxBody: n.cfg.MaxBody, MinTTL: n.cfg.MinTTL, MaxTTL: n.cfg.MaxTTL, DefaultTTL: n.cfg.DefaultTTL, MaxPingTTL: n.cfg.MaxPingTTL,
 			MaxMessage: n.cfg.Mail.MaxMessage, Watches: n.cfg.MaxWatches, Sessions: n.cfg.MaxSessions,

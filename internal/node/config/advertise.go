@@ -69,7 +69,14 @@ func (c *Config) AdvertisedAddr(bound string) (string, error) {
 // LeaseHost returns the host by which other machines reach the programs on this machine, if the HTTP
 // port is bound to that address. Any port that is open to other machines can pass leases on to them, so
 // the result is the first advertised host that is not loopback. It is "" for a node on loopback alone.
-func (c *Config) LeaseHost(httpBound string) string {
+//
+// resolved is the IP address of an advertised name, or "". It replaces the name, which DNS could not
+// list beside the addresses of other instances.
+func (c *Config) LeaseHost(httpBound, resolved string) string {
+	if c.Advertise != "" && resolved != "" && !isLoopback(resolved) {
+		return resolved
+	}
+
 	for _, bound := range []string{httpBound, c.RaftAddr, c.GossipAddr, c.Consul.Addr, c.DNS.Addr} {
 		host, err := c.AdvertisedHost(bound) // fails if the port is off
 		if err != nil || isLoopback(host) {

@@ -13,13 +13,14 @@ func TestLeaseHost(t *testing.T) {
 	private = preferIPv4(private, interfaces)
 
 	for _, tc := range []struct {
-		name, advertise, http, raft, dns string
+		name, advertise, resolved, http, raft, dns string
 		want                             string
 	}{
 		{name: "loopback alone", http: "127.0.0.1:7700", raft: "127.0.0.1:7701"},
 		{name: "IPv6 loopback", http: "[::1]:7700", raft: "localhost:7701"},
 		{name: "advertised loopback", advertise: "localhost", http: ":7700", raft: ":7701"},
-		{name: "advertised name", advertise: "n1.example", http: ":7700", raft: "10.0.0.1:7701", want: "n1.example"},
+		{name: "advertised name", advertise: "n1.example", resolved: "10.0.0.9", http: ":7700", raft: "10.0.0.1:7701", want: "10.0.0.9"},
+		{name: "a name that is loopback here", advertise: "n1", resolved: "127.0.1.1", http: ":7700", raft: ":7701", want: "n1"},
 		{name: "all interfaces", http: "[::]:7700", raft: "127.0.0.1:7701", want: private},
 		{name: "bound to IPv6", http: "[fd00::2]:7700", raft: "127.0.0.1:7701", want: "fd00::2"},
 		{name: "two networks", http: "192.0.2.1:7700", raft: "10.0.0.1:7701", want: "192.0.2.1"},
@@ -29,7 +30,7 @@ func TestLeaseHost(t *testing.T) {
 		c := Config{Advertise: tc.advertise, RaftAddr: tc.raft}
 		c.DNS.Addr = tc.dns
 
-		if got := c.LeaseHost(tc.http); got != tc.want {
+		if got := c.LeaseHost(tc.http, tc.resolved); got != tc.want {
 			t.Errorf("%s: got %q, want %q", tc.name, got, tc.want)
 		}
 	}
