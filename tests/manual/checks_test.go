@@ -96,6 +96,9 @@ var (
 func (r *repository) checkGoNames(p *page, report reporter) {
 	dir := ""
 	for _, span := range p.spans {
+		if p.listsAsRemoved(span) {
+			continue
+		}
 		if r.tests[span.text] != nil {
 			dir = span.text
 		}

@@ -85,3 +85,17 @@ func commands(line string) [][]string {
 	}
 	return all
 }
+
+// listsAsRemoved reports whether a span is in the first column of a table of removed names.
+func (p *page) listsAsRemoved(span fragment) bool {
+	header := span.line - 1
+	for header > 0 && strings.HasPrefix(p.lines[header-1], "|") {
+		header--
+	}
+	if !strings.HasPrefix(p.lines[header], "| removed") {
+		return false
+	}
+
+	firstCell, _, _ := strings.Cut(p.lines[span.line-1], " | ")
+	return strings.Contains(firstCell, "`"+span.text+"`")
+}

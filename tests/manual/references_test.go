@@ -79,6 +79,8 @@ func TestMistakesAreFound(t *testing.T) {
 		{"'other.State'", "1: no Go name other.State"},
 		{"'core.TTL'", "1: no Go name core.TTL"},
 		{"'tickClock()'", "1: no Go name tickClock"},
+		{"| removed | use |\n| --- | --- |\n| 'State.Old' | 'State.New' |", "3: no Go name State.New"},
+		{"| name | use |\n| --- | --- |\n| 'State.Old' | 'State' |", "3: no Go name State.Old"},
 		{"'Typo'", "1: no Go name Typo"},
 		{"'TestGone'", "1: no Go name TestGone"},
 		{"'core' 'TestOther'", "1: no test in core named TestOther"},
