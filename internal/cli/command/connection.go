@@ -31,6 +31,7 @@ type Connection struct {
 	TokenFile string
 	Timeout   time.Duration
 	log       *slog.Logger     // of the SDK; nil logs nothing
+	namesNS   bool             // --ns or ROLLCALL_NS is set
 	choice    *namespaceChoice // nil unless the token may choose the namespace
 
 	// ClusterWide is set before AddFlags by commands that work in no namespace. They get no
@@ -66,7 +67,8 @@ func (c *Connection) AddFlags(cmd *cobra.Command) {
 		if err := c.readTokenPipe(); err != nil {
 			return err
 		}
-		if !c.ClusterWide && !f.Changed("ns") && c.hasToken() {
+		c.namesNS = f.Changed("ns")
+		if !c.ClusterWide && !c.namesNS && c.hasToken() {
 			c.choice = new(namespaceChoice)
 		}
 		if c.TokenFile != "" { // the SDK waits for a new token in the file, and only its log says so

@@ -143,7 +143,7 @@ func (c *lockCommand) run(cmd *cobra.Command, args []string) error {
 	}
 	defer c.release(lock)
 	holdUntil := time.Now().Add(c.minHold)
-	c.env = append(environment(&c.Connection, lock.ID(), lock.Epoch()), "ROLLCALL_LOCK="+c.name, holdersVariable(lock.ID(), c.limit))
+	c.env = append(environment(&c.Connection, lock.ID(), lock.Epoch()), "ROLLCALL_LOCK="+c.name, "ROLLCALL_NS="+c.Namespace(), holdersVariable(lock.ID(), c.limit))
 	result, err := c.runGuarded(cmd.Context(), private.Of(lock), lock.Context().Done(), &c.checks, c.env)
 	switch {
 	case err != nil:

@@ -42,7 +42,7 @@ func newPingCmd() *cobra.Command {
 		Long: `Register or renew the lease of a job that runs now and then. The lease expires unless the next ping comes within its
 TTL, or within the grace after the next time of its schedule. Flags that are left out keep their earlier values.
 
-With CMD, run it with ROLLCALL_NS and ROLLCALL_ID, and then report its outcome; nothing is printed unless that fails.
+With CMD, run it with --ns as ROLLCALL_NS, and then report its outcome; nothing is printed unless that fails.
 CMD runs even if the cluster is down. The exit code is CMD's, 128 + the signal that killed CMD, 127 if CMD is not found,
 or 126 if it cannot be executed. No ping is sent for a CMD that was asked to stop.
 

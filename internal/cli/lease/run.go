@@ -51,7 +51,7 @@ func newRunCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run [flags] -- CMD [ARGUMENT]...",
 		Short: "Run a command and hold a lease for exactly as long as it runs",
-		Long: `Register a lease, run CMD with ROLLCALL_NS, ROLLCALL_ID and ROLLCALL_EPOCH set, renew the lease while CMD runs
+		Long: `Register a lease, run CMD with ROLLCALL_ID, ROLLCALL_EPOCH and --ns as ROLLCALL_NS, renew the lease while CMD runs
 (with --check: only while a check succeeds), and release the lease when CMD exits. Signals are forwarded to CMD. The
 exit code is CMD's, 128 + the signal that killed CMD, 127 if CMD is not found, or 126 if it cannot be executed.
 Unless CMD exits with 0 or was asked to stop, the lease ends as failed, with the exit code or the signal as its reason.
