@@ -122,7 +122,7 @@ func (g *guest) prepareGo() []string {
 	}
 
 	g.write("main.go", `package main
-import ("context"; "log"; "log/slog"; "net/http"; "os"; "time"; "github.com/rollcall/rollcall/clientsdk")
+import ("context"; "log"; "net/http"; "os"; "time"; "github.com/rollcall/rollcall/clientsdk")
 var handler, _ = http.NotFoundHandler(), os.Args
 func main() { go serve(); time.Sleep(time.Hour) }
 func serve() {`+g.recipe("docs/guides/sdk.md", "client.Serve(")+"}")
