@@ -80,7 +80,7 @@ func TestFloodOfInvalidTicketsIsNotChecked(t *testing.T) {
 		session, _ := g.AuthenticateTicket(t.Context(), Caller{Address: proxy}, valid)
 		var flood sync.WaitGroup
 		for range 1000 {
-			flood.Go(func() { codeOf(t, g, proxy, "nonsense") })
+			flood.Go(func() { _ = codeOf(t, g, proxy, "nonsense") })
 		}
 		synctest.Wait()
 		if got := codeOf(t, g, proxy, valid); got != wire.CodeRateLimited {
