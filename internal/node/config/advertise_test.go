@@ -14,7 +14,7 @@ func TestLeaseHost(t *testing.T) {
 
 	for _, tc := range []struct {
 		name, advertise, resolved, http, raft, dns string
-		want                             string
+		want                                       string
 	}{
 		{name: "loopback alone", http: "127.0.0.1:7700", raft: "127.0.0.1:7701"},
 		{name: "IPv6 loopback", http: "[::1]:7700", raft: "localhost:7701"},
