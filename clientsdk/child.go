@@ -183,7 +183,11 @@ func (c *Child) noteLoss(epoch uint64, err error) {
 	current := c.Epoch() == epoch // else the family is registering it again
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	withParent := gone.Certificate == nil && gone.cause != wire.CauseReplaced || gone.Certificate != nil && gone.Certificate.WithParent
+
+	withParent := gone.cause != wire.CauseReplaced // without an end record, the parent is the likely cause
+	if gone.Certificate != nil {
+		withParent = gone.Certificate.WithParent
+	}
 	if c.reg.TTL != 0 || current && !withParent {
 		gone.Final = true
 		f.end(c, gone)

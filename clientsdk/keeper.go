@@ -122,7 +122,7 @@ func (k *keeper) keepLease() {
 			}
 		case gone != nil && gone.Epoch == k.lease.Epoch():
 			err = gone
-		case k.late.Swap(nil) != nil && k.lease.Valid() && k.lease.currentStatus().State != Connected && !k.checked:
+		case k.late.Swap(nil) != nil && k.hasRecovered():
 			k.setConnected()
 			k.next = k.nextHeartbeat()
 		default:
@@ -136,7 +136,8 @@ func (k *keeper) keepLease() {
 		}
 	}
 
-	if last := k.lease.currentStatus().Err; ctx.Err() != nil && !k.wasGranted && last != nil && !errors.Is(err, ErrLeft) {
+	gaveUp := ctx.Err() != nil && !k.wasGranted && !errors.Is(err, ErrLeft)
+	if last := k.lease.currentStatus().Err; gaveUp && last != nil {
 		err = fmt.Errorf("%w, before the lease was registered (%w)", err, last)
 	}
 	abandoned := k.lease.abandoned.Load()
@@ -146,6 +147,11 @@ func (k *keeper) keepLease() {
 	k.finish(err)
 	k.giveBackUnknown(err, abandoned)
 	k.cleanUp()
+}
+
+// hasRecovered reports whether a heartbeat that was acknowledged late makes the lease connected again.
+func (k *keeper) hasRecovered() bool {
+	return k.lease.Valid() && k.lease.currentStatus().State != Connected && !k.checked
 }
 
 // checkHealth parks the keeper again when the application is healthy, for the heartbeat that is due.

@@ -14,7 +14,10 @@ type Check struct {
 
 // Died reports whether the lease expired, was evicted, or left as failed. It is false for nil.
 func (c *Certificate) Died() bool {
-	return c != nil && (c.Cause == CauseExpired || c.Cause == CauseEvicted || c.Failed)
+	if c == nil {
+		return false
+	}
+	return c.Cause == CauseExpired || c.Cause == CauseEvicted || c.Failed
 }
 
 // The values of Certificate.Cause.

@@ -193,10 +193,12 @@ func (m *machine) awaitVacancy(ctx context.Context) error {
 	for backoff.Sleep(ctx, min(m.config.TTL/10, 250*time.Millisecond)) {
 		other, err := m.config.Client.Lease(ctx, m.id, clientsdk.Linearizable)
 		switch {
-		case transport.IsNotFound(err) || hasEnded(err) || err == nil && other.Certificate != nil:
+		case transport.IsNotFound(err), hasEnded(err):
 			return nil
 		case err != nil:
 			return err
+		case other.Certificate != nil:
+			return nil
 		case other.Service != catalog.AgentService:
 			return fmt.Errorf("%w (the lease %s belongs to another program)", errNameTaken, m.id)
 		case other.HeldReason != "": // overdue, and protection may keep it for long

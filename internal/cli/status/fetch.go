@@ -101,7 +101,8 @@ func (c *statusCommand) callFresh(ctx context.Context, r *command.Client, query 
 		defer cancel()
 
 		body, header, err := r.Call(brief, with(url.Values{"consistency": {"leader"}}))
-		if err == nil || brief.Err() == nil && (!clientsdk.IsRetryable(err) || transport.IsUnreachable(err)) {
+		staleMayHelp := clientsdk.IsRetryable(err) && !transport.IsUnreachable(err)
+		if err == nil || brief.Err() == nil && !staleMayHelp {
 			return body, header, err
 		}
 	}
