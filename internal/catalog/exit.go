@@ -21,6 +21,8 @@ const (
 	ExitRemoved Exit = "finished and removed"
 	// ExitRecycled is neither a success nor a stop, because Docker starts the container again.
 	ExitRecycled Exit = "recycled"
+	// ExitRetired says that the instance was removed from its agent's file, and will not return.
+	ExitRetired Exit = "retired"
 )
 
 // IsSuccess reports whether the container has done its work.
