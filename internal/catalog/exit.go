@@ -6,16 +6,16 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// MetaExit is the key under which the lease of a container has its Exit. The agent sets it just before the lease
+// MetaExit is the key under which a lease has its Exit. The agent or rollcall run sets it just before the lease
 // leaves, so it reaches the end record through nodes of any version.
 const MetaExit = "rollcall_exit"
 
-// Exit says what it means that a container has exited by itself with 0. It is empty for any other end.
+// Exit says why a lease leaves cleanly although nobody has stopped its instance. It is empty for any other end.
 type Exit string
 
 // The values of Exit. They are stored in end records, so their texts must not change.
 const (
-	// ExitFinished is the success of a container that Docker does not restart.
+	// ExitFinished is an exit with 0 of the command of rollcall run, or of a container that Docker does not restart.
 	ExitFinished Exit = "finished"
 	// ExitRemoved is the same for docker run --rm, whose runs usually have different names.
 	ExitRemoved Exit = "finished and removed"
@@ -25,7 +25,7 @@ const (
 	ExitRetired Exit = "retired"
 )
 
-// IsSuccess reports whether the container has done its work.
+// IsSuccess reports whether the instance has done its work.
 func (x Exit) IsSuccess() bool { return x == ExitFinished || x == ExitRemoved }
 
 // WithExit returns a copy of the service that has an exit in its meta. The other pairs are dropped if a lease

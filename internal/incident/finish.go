@@ -7,7 +7,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 )
 
-// This file has the rules for containers that run to completion. They have an address like any server, so only
+// This file has the rules for containers and commands that run to completion. They have an address like any server, so only
 // Details.Exit tells their success from a stop.
 
 // succeeds reports whether the change is the end of a container that has done its work.

@@ -43,6 +43,7 @@ type child struct {
 	interrupt supervise.Interrupt // to be raised last, after the release
 
 	askedToStop bool
+	hadTerminal bool           // see supervise.Result
 	stopSignal  syscall.Signal // the signal that asked, or 0 if it is unknown
 	failure     string         // why CMD has failed; "" if it has not, or was asked to stop
 }
@@ -111,6 +112,7 @@ func (c *child) runGuarded(ctx context.Context, lease holding.Hold, lost <-chan 
 		return result, exit.WithCode(exit.Lost, err)
 	}
 	c.interrupt = result.Interrupt
+	c.hadTerminal = result.HadTerminal
 	if result.CutShort && !result.Stopped {
 		result.Code = c.reportCutShort(result.Code)
 	}

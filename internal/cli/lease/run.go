@@ -44,6 +44,8 @@ type runCommand struct {
 	warnAfter    time.Duration
 
 	reportRestart bool
+
+	finished bool // CMD has done its work; see runAndNoteFinish
 }
 
 func newRunCmd() *cobra.Command {
@@ -185,9 +187,15 @@ func (c *runCommand) runChildUnderLease(ctx context.Context, r *command.Client, 
 			return 0, err
 		}
 	}
+	return c.runAndNoteFinish(&registration, func() (int, error) { return c.runChild(ctx, r.Client, lease, checks) })
+}
+
+// runChild runs the command in the way that the flags ask for, and returns its exit code.
+func (c *runCommand) runChild(ctx context.Context, client *clientsdk.Client, lease *clientsdk.Lease, checks *startupChecks) (int, error) {
 	if c.guarded() {
-		return c.runExclusively(ctx, r.Client, lease, checks)
+		return c.runExclusively(ctx, client, lease, checks)
 	}
+
 	code, err := c.startChild(ctx, lease)
 	if reason := c.reasonToStop(lease); err == nil && reason != nil {
 		return 0, reason
@@ -303,6 +311,11 @@ func (c *runCommand) startChild(ctx context.Context, lease *clientsdk.Lease) (in
 func (c *runCommand) giveLeaseBack(lease *clientsdk.Lease) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
+
+	if c.finished {
+		c.markFinished(ctx, lease)
+	}
+
 	var (
 		end *wire.Certificate
 		err error

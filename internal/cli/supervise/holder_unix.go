@@ -215,6 +215,7 @@ func (h *holder) result(end *outcome) (Result, error) {
 			r.Interrupt.typed = r.Interrupt.missed || h.interrupted && h.job.tty.belongsTo(h.job.tty.job)
 		}
 	}
+	r.HadTerminal = end.HadTerminal
 	r.Interrupted = end.HadTerminal && r.Code == 128+int(syscall.SIGINT)
 	switch {
 	case end.TooLate:

@@ -93,8 +93,9 @@ type Result struct {
 	Code int
 	// Signal is the signal that ended the command, or 0.
 	Signal syscall.Signal
-	// Interrupted says that the command had the terminal and ended as after Ctrl-C, of which
-	// this process gets no signal.
+	// HadTerminal says that Ctrl-C would have reached only the command, and not this process.
+	HadTerminal bool
+	// Interrupted says that the command had the terminal and ended as after Ctrl-C.
 	Interrupted bool
 	// Stopped says that the command, or a process that lingered, was stopped because of the lease.
 	Stopped bool
