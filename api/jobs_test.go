@@ -73,8 +73,12 @@ func TestFailedJobIsPausedResumedAndRetired(t *testing.T) {
 		if all := g.incidents("?state=all").Incidents; len(all) != 1 || all[0].Outcome != wire.OutcomePaused || gone.Certificate.Failed {
 			t.Errorf("while paused: %+v, %+v", all, gone)
 		}
-		if j := into[wire.Job](g.do("POST", "/v1/jobs/job/resume", "").is(200)); j.State != wire.JobWaiting {
-			t.Errorf("resumed: %+v", j)
+		if j := into[wire.Job](g.do("POST", "/v1/jobs/job/resume", "").is(200)); j.State != wire.JobFailed {
+			t.Errorf("resumed: got %s, want failed", j.State)
+		}
+		g.node.evaluate()
+		if open := g.incidents("").Incidents; len(open) != 1 || open[0].Severity != wire.SeverityCritical {
+			t.Errorf("resumed: got %+v, want one critical incident", open)
 		}
 		g.do("DELETE", "/v1/jobs/job", "").is(200)
 		g.do("GET", "/v1/jobs/job", "").refuses(wire.CodeNotFound)

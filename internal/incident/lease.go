@@ -91,6 +91,8 @@ type Details struct {
 
 	Run    wire.Run // the recorded run of a job that has ended the lease, or zero
 	Paused bool     // the lease has left because its job is paused
+	// ResumedStreak is 0 unless the end of a pause reports Run again. Then it is the job's number of bad runs in a row.
+	ResumedStreak int
 }
 
 // Change is an event of one id.

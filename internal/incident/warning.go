@@ -150,7 +150,11 @@ func (w *warning) add(s *subject, l *loss) (isNews bool) {
 	lacking := max(w.had.instances, s.minimum()) - s.instances()
 	isNews = w.series.add(s, l, lacking)
 
-	w.failures++
+	if streak := l.change.Details.ResumedStreak; streak > 0 { // a pause neither restores the tolerance nor uses it up
+		w.failures = max(w.failures, streak)
+	} else {
+		w.failures++
+	}
 	w.failedAt = s.now()
 	w.ttlMS = max(w.ttlMS, l.ttlMS)
 	w.ending = ""

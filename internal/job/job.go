@@ -117,17 +117,7 @@ func Load(view ledger.View, ns, id string) *Job {
 		j.followEnd(&end, declared)
 	}
 	j.Labels = cmp.Or(j.Labels, new(j.leaseLabels))
-	switch {
-	case declared:
-		j.recorded, j.DeclaredLabels = true, labels{x.Service, *cmp.Or(x.Tags, new([]string))}
-		j.retime(new(x.Timing()), j.Own)
-	case j.Declared != nil && j.Heard: // it is still watched, like any job that has pinged
-		j.Labels, j.DeclaredLabels = new(j.labels()), labels{}
-		j.retime(nil, j.timing())
-	case j.Declared != nil:
-		j.leave()
-		j.forget()
-	}
+	j.followDeclaration()
 	if restored && j.exists {
 		j.resumeAfterRestore()
 	}
@@ -196,38 +186,6 @@ func (j *Job) Service() string { return j.labels().Service }
 
 // IsPlain reports whether the job has no record, and needs none.
 func (j *Job) IsPlain() bool { return !j.recorded && j.basis.stored == "" }
-
-// IsPaused reports whether nobody waits for the job's runs.
-func (j *Job) IsPaused() bool { return j.State == wire.JobPaused }
-
-// Pause stops watching the job until Resume.
-func (j *Job) Pause() {
-	j.leave()
-	j.recorded, j.State, j.RetryUntil = true, wire.JobPaused, 0
-	for _, run := range j.Runs {
-		run.Standing = cleared
-	}
-}
-
-// Resume waits for the next run of a paused job.
-func (j *Job) Resume() {
-	if !j.IsPaused() {
-		return
-	}
-	j.State, j.Misses, j.Due = wire.JobWaiting, 0, j.dueAfter(j.now)
-	for _, run := range j.Runs {
-		if run.isRunning() && run.StartedAt+j.runLimit() <= j.now {
-			run.Result = wire.RunUnknown
-		}
-	}
-}
-
-// Retire deletes the job and its expectation.
-func (j *Job) Retire() {
-	j.leave()
-	j.forget()
-	j.undeclare = true
-}
 
 // Command returns the command that commits the changes, or nil if there are none. Call it once. maxTTL
 // caps the TTL of the lease.

@@ -6,20 +6,24 @@ import (
 )
 
 // RunOf returns the recorded run that has ended a lease, or the zero value.
-func (j *Job) RunOf(end *registry.Certificate) wire.Run {
-	var found run
+func (j *Job) RunOf(end *registry.Certificate) wire.Run { return j.runOf(end).Run }
+
+func (j *Job) runOf(end *registry.Certificate) (found run) {
 	for _, r := range j.Runs {
 		if j.recorded && r.Revision > found.Revision && (r.Revision == end.Revision || r.Revision < end.Revision && end.Failed && r.Reason == end.Reason) {
 			found = *r
 		}
 	}
-	return found.Run
+	return found
 }
 
 // Wire returns the job as the API shows it.
 func (j *Job) Wire(withRuns bool) wire.Job {
 	w := wire.Job{
 		NS: j.who.NS, ID: j.who.ID, Service: j.Service(), Tags: j.labels().Tags, State: j.State, Timing: j.timing(), Declared: j.Declared != nil, RetryUntil: j.RetryUntil,
+	}
+	if j.IsPaused() {
+		w.RetryUntil = 0
 	}
 	if j.isDisplaced() && !j.inTrouble() {
 		w.State = wire.JobLate

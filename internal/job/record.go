@@ -23,6 +23,8 @@ type record struct {
 	Own      wire.Timing  `json:"own"`                // from its pings
 	Declared *wire.Timing `json:"declared,omitempty"` // from its expectation
 	Keyed    bool         `json:"keyed,omitempty"`    // its first ping came with a ping key
+	// NamesTTL says that a ping has set the TTL, which may equal the default.
+	NamesTTL bool `json:"names_ttl,omitempty"`
 
 	Labels         *labels `json:"labels,omitempty"` // from its pings; nil in format 4, where only the lease has them
 	DeclaredLabels labels  `json:"declared_labels,omitzero"`
@@ -33,6 +35,8 @@ type record struct {
 
 	Misses   int       `json:"misses,omitempty"`    // in a row
 	MissedAt wire.Time `json:"missed_at,omitempty"` // when the last of them was recorded
+	// Streak counts the bad runs since the job was last free of them, as its incident does.
+	Streak int `json:"streak,omitempty"`
 
 	Due      wire.Time `json:"due,omitempty"`      // of the next run
 	Deadline wire.Time `json:"deadline,omitempty"` // from then on it is late or hung; 0 while it is paused
@@ -62,6 +66,8 @@ type run struct {
 
 	Standing standing  `json:"standing,omitempty"`
 	GraceEnd wire.Time `json:"grace_end,omitempty"` // until then, its failure awaits a retry
+	// ResumedStreak is the job's Streak if Resume has reported this run again, and otherwise 0.
+	ResumedStreak int `json:"resumed_streak,omitempty"`
 	// Guessed says that its failure came without an id, and so may be another run's.
 	Guessed bool `json:"guessed,omitempty"`
 

@@ -56,6 +56,7 @@ func (j *Job) Report(r Report, maxTTL time.Duration) error {
 		}
 	}
 	j.Keyed, j.Heard = j.Keyed || r.Keyed && !j.Heard, true
+	j.NamesTTL = j.NamesTTL || r.Ping.TTL != 0
 	j.retime(j.Declared, own)
 	j.Labels = &labels{*cmp.Or(r.Ping.Service, &j.Labels.Service), *cmp.Or(r.Ping.Tags, &j.Labels.Tags)}
 	switch {
@@ -169,8 +170,7 @@ func (j *Job) end(r *Report, run *run) {
 
 	switch {
 	case j.IsPaused():
-		j.ping, j.leaves = &r.Ping, true
-		r.Ping.Failed, r.Ping.Reason = false, ""
+		j.endDuringPause(r, run, repeated)
 	case !r.Ping.Failed:
 		if !repeated {
 			j.clearBy(run)

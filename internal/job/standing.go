@@ -62,6 +62,12 @@ func (j *Job) settle() {
 	if j.newest((*run).isAwaiting) == nil {
 		j.RetryUntil = 0
 	}
+	if j.cause() == nil {
+		j.Streak = 0
+	}
+	if j.IsPaused() {
+		return
+	}
 
 	if bad := j.cause(); bad != nil {
 		j.State = incident.JobStateAfter(bad.Result)
@@ -72,6 +78,9 @@ func (j *Job) settle() {
 
 // count makes a bad run stand as reported, and with it the attempts that have awaited a retry.
 func (j *Job) count(bad *run) {
+	j.Streak++
+	bad.ResumedStreak = 0
+
 	for _, r := range j.Runs {
 		if r == bad || r.isAwaiting() {
 			r.Standing = reported
@@ -83,6 +92,10 @@ func (j *Job) count(bad *run) {
 // raise counts a bad run, and reports it by ending the lease as failed. The job need not have a lease.
 func (j *Job) raise(bad *run) {
 	j.count(bad)
+	if j.IsPaused() { // Resume reports it
+		return
+	}
+
 	j.ping, bad.Revision = j.newPing(), j.revision+1
 	j.ping.Failed, j.ping.Reason = true, bad.Reason
 }

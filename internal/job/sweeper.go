@@ -117,7 +117,7 @@ func (s *Sweeper) examine(j *Job) (until int64) {
 	}
 	timeout := wire.RunHeartbeatTimeout.Milliseconds()
 	j.giveUpSilent(func(heardAt int64) bool { return hasPassed(heardAt+timeout, s.resumed, asTTL(timeout)) })
-	if last := j.failedAttempt(); last != nil && hasPassed(j.clusterMS+int64(j.RetryUntil-j.now), s.since, asTTL(int64(j.grace()))) {
+	if last := j.failedAttempt(); last != nil && !j.IsPaused() && hasPassed(j.clusterMS+int64(j.RetryUntil-j.now), s.since, asTTL(int64(j.grace()))) {
 		j.raise(last)
 	}
 	if bad := j.cause(); j.wasForeign && bad != nil { // the registration has ended the incident, but the job is still in trouble

@@ -103,7 +103,7 @@ test('the output of a job is shown as text, and an operator pauses, resumes and 
   await tab.visit('#/incidents?ns=ops&show=ended', /^1 ended/);
   await tab.expectText('.incident h2', /was paused$/);
   await page.goBack();
-  await act('Resume', /is waiting$/);
+  await act('Resume', /has failed$/);
   await act('Retire', /^No jobs$/);
   await page.goBack();
   await tab.expectText('h1', /is not known$/);

@@ -30,7 +30,7 @@ const ALARMING = ['failed', 'hung', 'missed'];
 
 const ACTIONS = {
   Pause: { method: 'POST', path: '/pause', effect: 'Its incident ends, and it raises no alert until it is resumed. The job itself is not stopped, and its runs are still recorded.' },
-  Resume: { method: 'POST', path: '/resume', effect: 'A missed, failed or hung run raises an alert again.' },
+  Resume: { method: 'POST', path: '/resume', effect: 'A missed, failed or hung run raises an alert again. If the job is still in trouble, its incident opens at once.' },
   Retire: { method: 'DELETE', path: '', effect: 'Its lease and its incident end, and its runs and its expectation are deleted for good. Stop the job first: another ping can bring it back.' },
 };
 

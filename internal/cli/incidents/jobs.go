@@ -40,7 +40,7 @@ func newJobsCmd() *cobra.Command {
 	cmd.AddCommand(
 		one.Bind(&cobra.Command{Use: "show ID", Short: "Show the last runs of a job, with their output", ValidArgsFunction: command.CompleteFirst(completeJobs)}, one.show, &one.Consistency),
 		newJobActionCmd("pause", http.MethodPost, "/pause", "End the incidents of jobs, and open none until they are resumed"),
-		newJobActionCmd("resume", http.MethodPost, "/resume", "Watch paused jobs again"),
+		newJobActionCmd("resume", http.MethodPost, "/resume", "Watch paused jobs again, and report those that are still failed, hung or late"),
 		retire,
 	)
 	return cmd
@@ -56,12 +56,23 @@ func newJobActionCmd(verb, method, suffix, short string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := c.Printf(cmd.OutOrStdout(), body, "%s is %sd.\n", job.ID, verb); err != nil {
+			if err := c.Printf(cmd.OutOrStdout(), body, "%s\n", describeAction(verb, job)); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
+}
+
+func describeAction(verb string, job *wire.Job) string {
+	if verb == "resume" && isInTrouble(job) {
+		return fmt.Sprintf("%s is resumed, and is %s until a run succeeds.", job.ID, job.State)
+	}
+	return fmt.Sprintf("%s is %sd.", job.ID, verb)
+}
+
+func isInTrouble(job *wire.Job) bool {
+	return job.State == wire.JobFailed || job.State == wire.JobHung || job.State == wire.JobLate
 }
 
 func jobPath(id string) string { return wire.PathJobs + "/" + url.PathEscape(id) }
