@@ -2,12 +2,18 @@ package incident
 
 import (
 	"container/heap"
+	"math"
 
 	"github.com/rollcall/rollcall/internal/lib/minheap"
 )
 
-// maxTimerMS is how far ahead a subject's timer is at most, so that needless ones do not pile up.
-const maxTimerMS = 30 * 60_000
+const (
+	// never is the next time of a rule that waits for nothing.
+	never int64 = math.MaxInt64
+
+	// maxTimerMS is how far ahead a subject's timer is at most, so that needless ones do not pile up.
+	maxTimerMS = 30 * 60_000
+)
 
 // agenda has the subjects that are to be evaluated.
 type agenda struct {
@@ -45,8 +51,12 @@ func (s *subject) touch() {
 	}
 }
 
-// wake has the subject evaluated at a time or before.
-func (s *subject) wake(at int64) {
+// setTimer has the subject evaluated at a time or before. Only evaluate calls it.
+func (s *subject) setTimer(at int64) {
+	if at == never {
+		return
+	}
+
 	at = min(at, s.now()+maxTimerMS)
 	if s.due == 0 || at < s.due {
 		s.due = at
@@ -54,14 +64,15 @@ func (s *subject) wake(at int64) {
 	}
 }
 
-// waitsUntil reports whether a time is still ahead, and has the subject evaluated then.
-func (s *subject) waitsUntil(at int64) bool {
-	if at <= s.now() {
-		return false
-	}
+// isBefore reports whether a time is still ahead.
+func (s *subject) isBefore(at int64) bool { return s.now() < at }
 
-	s.wake(at)
-	return true
+// ifAhead returns a time that is still ahead, and never for any other.
+func (s *subject) ifAhead(at int64) int64 {
+	if s.isBefore(at) {
+		return at
+	}
+	return never
 }
 
 // addCheck has a critical check of a subject fail at a time.

@@ -26,6 +26,6 @@
 // The engine finds the changed records by comparing them (changes.go). [Engine.Take] returns them in their stored
 // form (stored.go), from which readers derive views (views.go) and words (describe.go, thing.go).
 //
-// A rule that waits for something calls waitsUntil, which also sets the subject's timer. So the order of the terms in
-// such a condition matters.
+// Conditions change nothing. A rule that waits for something has a function that returns its next time, and the
+// evaluation sets the subject's timer to the earliest of those.
 package incident

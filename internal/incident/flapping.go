@@ -201,7 +201,7 @@ func (w *warning) recallUntold(s *subject, fallen bool) {
 	if !w.isFlapping() || !w.isStillWrong(s) {
 		return
 	}
-	if !fallen && s.waitsUntil(w.lastFailedAt()+flapHoldMS) {
+	if !fallen && w.isStillFlapping(s.now()) {
 		return
 	}
 
@@ -212,6 +212,14 @@ func (w *warning) recallUntold(s *subject, fallen bool) {
 			failures.set(i, f)
 		}
 	}
+}
+
+// nextRecallTime returns when the failures that flapping keeps back become news.
+func (w *warning) nextRecallTime(s *subject) int64 {
+	if !w.isFlapping() {
+		return never
+	}
+	return s.ifAhead(w.lastFailedAt() + flapHoldMS)
 }
 
 // WasKeptBack reports whether nobody has heard of a failure only because its subject flaps.

@@ -59,10 +59,21 @@ func (s *subject) reprieveOf(o *Outage) reprieve {
 	if due == 0 || due-since > maxReprieveMS {
 		return reprieve{}
 	}
-	if !s.waitsUntil(s.engine.clockAt(deadline) + reprieveLagMS) {
+	if !s.isBefore(s.engine.clockAt(deadline) + reprieveLagMS) {
 		return reprieve{}
 	}
 	return reprieve{Granted: true, Since: since}
+}
+
+// nextReprieveTime returns when the reprieve of an outage runs out.
+func (s *subject) nextReprieveTime(o *Outage) int64 {
+	nextRun := s.engine.cfg.NextRun
+	if !o.IsOpen() || o.Reprieve.Since == 0 || nextRun == nil {
+		return never
+	}
+
+	_, deadline := nextRun(s.ns, s.name, o.Reprieve.Since)
+	return s.ifAhead(s.engine.clockAt(deadline) + reprieveLagMS)
 }
 
 // endOfSilencedMiss returns the end of the silence that has covered the miss of a late job, or during which the

@@ -112,20 +112,26 @@ func (s *subject) exampleSilencedUntil(f *Failure) wire.Time {
 	return max(ss.ofMember(s.ns, f.member()), ss.until(s.ns, wire.MatchAny, registry.LockName(f.ID)))
 }
 
-// evaluateRequests reports a host's warning once, and ends it after a quiet time.
-func (s *subject) evaluateRequests() {
+// evaluateRequests reports a host's warning once, and ends it after a quiet time. It returns its next time.
+func (s *subject) evaluateRequests() (next int64) {
 	r := s.record
 
 	// The count is whole after half a TTL, because the leases of one process expire within a third of it.
-	gatherMS := min(r.warning.unnoticedMS()/2, maxGatherMS)
-	if r.hidden && s.waitsUntil(r.requests.firstAt+gatherMS) {
-		return
+	gatheredAt := r.requests.firstAt + min(r.warning.unnoticedMS()/2, maxGatherMS)
+	if r.hidden && s.isBefore(gatheredAt) {
+		return gatheredAt
 	}
 	r.reveal()
 
+	quietAt := r.warning.lastFailedAt() + requestsQuietMS
+	next = quietAt
+
 	// A request that was abandoned during a silence is never reported, since nothing is still wrong afterwards.
 	for i, example := range r.failures.all() {
-		silenced := example.Silenced || s.isSilent(s.exampleSilencedUntil(&example))
+		until := s.exampleSilencedUntil(&example)
+		next = min(next, s.endOfSilence(until))
+
+		silenced := example.Silenced || s.isSilent(until)
 		r.news.setSilenced(silenced)
 
 		if !silenced && !r.news.wasReported() {
@@ -135,9 +141,11 @@ func (s *subject) evaluateRequests() {
 		}
 	}
 
-	if !s.waitsUntil(r.warning.lastFailedAt() + requestsQuietMS) {
-		s.endWith(ending{outcome: wire.OutcomeRecovered, at: s.wallNow()})
+	if s.isBefore(quietAt) {
+		return next
 	}
+	s.endWith(ending{outcome: wire.OutcomeRecovered, at: s.wallNow()})
+	return never
 }
 
 // describeRequests says how many requests were abandoned. An end record does not tell a holder from a waiter.

@@ -175,9 +175,12 @@ func (s *subject) wasSteadyDuringGrace(failedAt int64, excused int) bool {
 	return s.keptInstances(s.steadyCount()-excused, s.steadyMS(), from, failedAt)
 }
 
-// forgetOldArrivals frees the arrivals once the hindsight cannot reach any of them.
-func (st *steadiness) forgetOldArrivals(s *subject) {
-	if st.arrivals != nil && !s.waitsUntil(s.countChangedAt()+maxSteadyMS) {
-		st.arrivals = nil
+// forgetOldArrivals frees the arrivals once the hindsight cannot reach any of them. It returns its next time.
+func (st *steadiness) forgetOldArrivals(s *subject) (next int64) {
+	if at := s.countChangedAt() + maxSteadyMS; st.arrivals != nil && s.isBefore(at) {
+		return at
 	}
+
+	st.arrivals = nil
+	return never
 }

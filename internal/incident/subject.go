@@ -69,18 +69,18 @@ func (s *subject) wallNow() wire.Time { return s.wall(s.now()) }
 // step returns the stamp for what happens now.
 func (s *subject) step() Step { return s.engine.progress.Step + 1 }
 
-// forgetIfIdle deletes a subject about which nothing needs to be remembered.
-func (s *subject) forgetIfIdle() {
-	if !s.isInUse() {
-		until := s.previous.mattersUntil()
-		if until < s.now() {
-			delete(s.engine.subjects, s.key)
-			return
-		}
-		s.wake(until + 1)
+// forgetIfIdle deletes a subject about which nothing needs to be remembered. It returns its next time.
+func (s *subject) forgetIfIdle() (next int64) {
+	next = s.steadiness.forgetOldArrivals(s)
+	if s.isInUse() {
+		return next
 	}
 
-	s.steadiness.forgetOldArrivals(s)
+	if at := s.previous.mattersUntil() + 1; s.isBefore(at) {
+		return min(next, at)
+	}
+	delete(s.engine.subjects, s.key)
+	return never
 }
 
 // isInUse reports whether the subject has anything to remember besides its previous incident.

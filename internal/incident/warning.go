@@ -206,7 +206,7 @@ func (w *warning) confirmReturns(s *subject) {
 		}
 
 		f := failures.all()[i]
-		if s.waitsUntil(f.HealthySince + w.holdMS()) {
+		if s.isBefore(w.backAt(&f)) {
 			continue
 		}
 
@@ -216,6 +216,23 @@ func (w *warning) confirmReturns(s *subject) {
 		}
 		failures.set(i, f)
 	}
+}
+
+// backAt returns when a failed id that is healthy counts as back.
+func (w *warning) backAt(f *Failure) int64 { return f.HealthySince + w.holdMS() }
+
+// nextTime returns when the warning can change without any event.
+func (w *warning) nextTime(s *subject) int64 {
+	_, endsAt := w.nextEnd(s)
+	next := min(s.ifAhead(endsAt), w.nextRecallTime(s))
+
+	failures := s.record.failures.all()
+	for i := range failures {
+		if f := &failures[i]; f.isReturning() {
+			next = min(next, s.ifAhead(w.backAt(f)))
+		}
+	}
+	return next
 }
 
 // isReturning reports whether a failed id is healthy, but does not count as back yet.
