@@ -50,7 +50,7 @@ var flagTopics = map[string][]topic{
 		{commonFlags, "id prefix tag owner on after"},
 		{"People and counts", "view presence"},
 		{"Hooks", "exec post state header-file hook-timeout tries retry-pause skip-failed"},
-		{"Alerts", "format test min-instances grace group-wait forget-after include-owned label dashboard-url"},
+		{"Alerts", "format test min-instances grace group-wait forget-after include-owned by-severity label dashboard-url"},
 	},
 	"alive": {
 		{commonFlags, "watch tag state prefix"},

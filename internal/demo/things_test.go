@@ -36,7 +36,7 @@ func checkFailingJob(v visitor) {
 	v.control("clients/backup/fail", `"state":"failing"`)
 	v.awaitThing("job", "backup", "failed")
 	v.alerts.await(v, "no space left on device")
-	v.alerts.await(v, "rollcall: ") // the title
+	v.alerts.await(v, "rollcall critical: ") // the title
 
 	v.control("clients/backup/revive", `"id":"backup","service":"","state":"running"`)
 	v.awaitThing("job", "backup", "ok")

@@ -167,7 +167,7 @@ func TestDataWithoutIncidentsShowsWhatIsStillWrong(t *testing.T) {
 	}
 }
 
-func TestMassDeathIsOneMessage(t *testing.T) {
+func TestMassDeathIsOneMessagePerSeverity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPlayer(t, "")
 		inbox := incidenttest.NewInbox(p.World)
@@ -182,7 +182,7 @@ func TestMassDeathIsOneMessage(t *testing.T) {
 			p.Pass(second)
 			inbox.Deliver(p.Snapshot())
 		}
-		if open := len(p.Snapshot().Open); open > 2*incident.DefaultMaxOpenPer+1 || len(inbox.Texts) != 1 {
+		if open := len(p.Snapshot().Open); open > 2*incident.DefaultMaxOpenPer+1 || len(inbox.Texts) != 2 { // the failures, and their outages
 			t.Errorf("%d incidents and %d messages", open, len(inbox.Texts))
 		}
 	})

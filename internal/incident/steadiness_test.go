@@ -268,7 +268,10 @@ func TestMessagesAboutUnsteadySubjects(t *testing.T) {
 		"a lone id is back before its second outage ends": {
 			notify.Filter{},
 			"up app; 1m;" + rounds(2, "fail app; 2m; up app; 2m") + "4m",
-			[]string{"app failed", "app is back after 2m", "app failed", "app is back after 2m", "instance app has stayed healthy, so its outage is over"},
+			[]string{
+				"app failed", "app is dead", "app is back after 2m",
+				"app failed", "app is dead", "app is back after 2m", "instance app has stayed healthy, so its outage is over",
+			},
 		},
 		"an id is named once": {
 			notify.Filter{},

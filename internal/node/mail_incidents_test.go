@@ -22,7 +22,7 @@ func TestFailingMailWarnsAfterAMinute(t *testing.T) {
 		s.send("billing-1", 0)
 		s.expect(55 * time.Second)
 
-		s.expect(5*time.Second+mailNews, "mail for billing-1 keeps failing")
+		s.expect(5*time.Second+mailNews, "rollcall warning: mail for billing-1 keeps failing")
 		s.expectSummary(`mail for billing-1 keeps failing: 1 failed message in mailbox billing-1 for over a minute, with 1 held back; ` +
 			`the oldest is from shop, and failed with "no database" (rollcall mailbox list billing-1)`)
 
@@ -50,7 +50,7 @@ func TestFailingMailWarnsAfterAMinute(t *testing.T) {
 func TestMailThatDiesAfterFailingWarnsAgain(t *testing.T) {
 	runMailScene(t, func(s *mailScene) {
 		s.ns = "shop"
-		const title = "rollcall shop: mail for billing "
+		const title = "rollcall shop warning: mail for billing "
 
 		first := s.giveUp("billing")
 		s.expect(mailNews, title+"has dead letters")
@@ -68,7 +68,7 @@ func TestMailThatDiesAfterFailingWarnsAgain(t *testing.T) {
 		for _, id := range []string{first, second, third} {
 			s.requeue("billing", id)
 		}
-		s.expect(mailNews, title+"is no longer in trouble")
+		s.expect(mailNews, "rollcall shop: mail for billing is no longer in trouble")
 	})
 }
 
@@ -76,19 +76,19 @@ func TestDismissalOfMailLastsUntilANewFault(t *testing.T) {
 	runMailScene(t, func(s *mailScene) {
 		s.giveUp("worker-1")
 		s.fail("worker-2", 0)
-		s.expect(2*time.Minute, "mail for worker has dead letters", "mail for worker keeps failing and has dead letters")
+		s.expect(2*time.Minute, "rollcall warning: mail for worker has dead letters", "rollcall warning: mail for worker keeps failing and has dead letters")
 
 		s.dismiss()
 		s.expect(10*time.Minute, "mail for worker was dismissed")
 
 		id := s.giveUp("worker-3")
-		s.expect(mailNews, "mail for worker-3 has dead letters")
+		s.expect(mailNews, "rollcall warning: mail for worker-3 has dead letters")
 
 		s.requeue("worker-3", id) // the dismissed faults keep nothing open
 		s.expect(10*time.Minute, "mail for worker-3 is no longer in trouble")
 
 		s.giveUp("worker-1")
-		s.expect(mailNews, "mail for worker-1 has dead letters")
+		s.expect(mailNews, "rollcall warning: mail for worker-1 has dead letters")
 	})
 }
 
@@ -101,7 +101,7 @@ func TestFlappingReaderSendsFewMessages(t *testing.T) {
 			sleep(30 * time.Second)
 		}
 
-		const begins, ends = "mail for billing keeps failing", "mail for billing is no longer in trouble"
+		const begins, ends = "rollcall warning: mail for billing keeps failing", "mail for billing is no longer in trouble"
 		s.expect(0, begins, ends, begins, ends, begins)
 		s.expect(11*time.Minute, ends)
 	})
@@ -119,7 +119,7 @@ func TestFailingFleetIsOneMessage(t *testing.T) {
 					s.fail(id, 0)
 					sleep(600 * time.Millisecond)
 				}
-				s.expect(2*time.Minute, "mail for "+fleet+" keeps failing")
+				s.expect(2*time.Minute, "rollcall warning: mail for "+fleet+" keeps failing")
 				s.expectPosts("valve-499", 1)
 				s.expectPosts("valves", min(1, len(service)))
 
@@ -140,7 +140,7 @@ func TestFailingFleetIsOneMessage(t *testing.T) {
 				}
 
 				s.fail("billing", 0)
-				s.expect(2*time.Minute, "mail for billing keeps failing")
+				s.expect(2*time.Minute, "rollcall warning: mail for billing keeps failing")
 				s.expectPosts("valve-499", 0)
 			}, [2]string{"id", "valve-499"}, [2]string{"service", "valves"})
 		})
@@ -171,7 +171,7 @@ func TestExpiredCommandsOfAFleetAreOneMessage(t *testing.T) {
 		s.call("POST", wire.PathOwners+"/ann/messages", command)
 
 		s.expect(23 * time.Hour)
-		s.expect(time.Hour+time.Minute, "mail for valve has expired unread")
+		s.expect(time.Hour+time.Minute, "rollcall warning: mail for valve has expired unread")
 		s.expectSummary("mail for valve has expired unread: 500 expired messages for mailboxes valve-000, valve-001, valve-002 and 497 more; " +
 			"the latest was from control, and nobody acknowledged it within the default TTL (rollcall why valve-499). " +
 			fmt.Sprintf("The incident lists the mailboxes (rollcall incidents %d)", s.onlyIncident().ID))
@@ -212,10 +212,10 @@ func TestSilencesCoverMail(t *testing.T) {
 		s.expect(time.Minute)
 
 		s.giveUp("valve-2")
-		s.expect(time.Minute, "mail for valve has dead letters")
+		s.expect(time.Minute, "rollcall warning: mail for valve has dead letters")
 		s.expectPosts("valve-1", 0)
 
-		s.expect(time.Hour, "mail for export, pump and billing-1 has dead letters")
+		s.expect(time.Hour, "rollcall warning: mail for export, pump and billing-1 has dead letters")
 		s.expectPosts("valve-1", 1)
 	}, [2]string{"id", "valve-1"})
 }
@@ -262,10 +262,10 @@ func TestNewLeaderContinuesIncidentsAboutMail(t *testing.T) {
 		c.awaitReady()
 
 		s.giveUp("export")
-		s.expect(mailNews, "mail for export has dead letters")
+		s.expect(mailNews, "rollcall warning: mail for export has dead letters")
 		s.dismiss()
 		id := s.fail("billing", 0)
-		s.expect(time.Minute+mailNews, "mail for export was dismissed", "mail for billing keeps failing")
+		s.expect(time.Minute+mailNews, "mail for export was dismissed", "rollcall warning: mail for billing keeps failing")
 		before := s.onlyIncident()
 
 		for range 2 {

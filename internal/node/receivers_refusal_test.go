@@ -46,7 +46,7 @@ func TestABriefRefusalPagesNobody(t *testing.T) {
 
 		p.chat.Respond(0, "")
 		p.expect(20 * time.Second)
-		p.chat.Expect("web is down")
+		p.chat.Expect("rollcall warning: web is down", "rollcall critical: web is down")
 		p.expect(time.Minute)
 	})
 }
@@ -61,7 +61,7 @@ func TestOneRefusalAfterOtherFailuresPagesNobody(t *testing.T) {
 
 		p.chat.Respond(0, "")
 		p.expect(time.Minute)
-		p.chat.Expect("web is down")
+		p.chat.Expect("rollcall critical: web is down")
 	})
 }
 
@@ -69,7 +69,7 @@ func TestTheTemplateMakesDiscordConfirmAMessage(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		p := startChatAndPhone(c, func(chat *notifytest.Receiver) { chat.Discord = &notifytest.Discord{Lose: 1} })
 		p.expect(20 * time.Second)
-		p.chat.Expect("web is down")
+		p.chat.Expect("rollcall warning: web is down")
 	})
 }
 

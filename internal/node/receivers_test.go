@@ -82,7 +82,7 @@ func (p *postbox) expect(d time.Duration, want ...string) {
 	}
 }
 
-func TestReceiversHearOfADeathOnceDespiteFailovers(t *testing.T) {
+func TestReceiversHearOfADeathAndItsOutageOnceDespiteFailovers(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		p := newPostbox(c, "webhook", "slack")
 		p.respond("slack", -1)
@@ -92,7 +92,7 @@ func TestReceiversHearOfADeathOnceDespiteFailovers(t *testing.T) {
 		c.grantLease(leader, "web-1", time.Second)
 		p.expect(2500 * time.Millisecond) // the incident is committed, and its message waits for more news
 		c.killNode(leader)
-		p.expect(10*time.Second, "web is down")
+		p.expect(10*time.Second, "rollcall warning: web is down")
 		p.start(3, leader.name)
 		c.awaitReady()
 
@@ -103,8 +103,8 @@ func TestReceiversHearOfADeathOnceDespiteFailovers(t *testing.T) {
 			p.start(3, name)
 			c.awaitReady()
 		}
-		p.expect(35 * time.Second)
-		if posts := p.take("slack"); len(posts) != 1 || !strings.Contains(posts[0], "web is down") || !strings.Contains(posts[0], ":7700/#/service/web") {
+		p.expect(35*time.Second, "rollcall critical: web is down")
+		if posts := p.take("slack"); len(posts) != 2 || !strings.Contains(posts[0], ":7700/#/service/web") || !strings.Contains(posts[1], "critical: web is down") {
 			c.t.Errorf("the slow receiver got %q", posts)
 		}
 	})
@@ -121,11 +121,11 @@ func TestReceiversHearOfADeathAfterARestore(t *testing.T) {
 		backup := c.takeBackup(n)
 		for _, id := range []string{"web-1", "web-2"} {
 			c.grantLease(n, id, time.Second)
-			p.expect(10*time.Second, "web is down")
+			p.expect(10*time.Second, "rollcall warning: web is down")
 		}
 		c.restoreBackup(n, "", backup)
 		c.grantLease(n, "web-3", time.Second)
-		p.expect(10*time.Second, "web is down")
+		p.expect(10*time.Second, "rollcall warning: web is down")
 
 		// A state from before a restore can be committed just after it.
 		ahead, _ := json.Marshal(map[string]any{"step": 1000, "settled": 1000, "saved_at": time.Now()})
@@ -133,10 +133,10 @@ func TestReceiversHearOfADeathAfterARestore(t *testing.T) {
 			c.t.Fatal(err)
 		}
 		c.restoreBackup(n, "", c.takeBackup(n))
-		p.expect(10*time.Second, "web is down")
+		p.expect(10*time.Second, "rollcall warning: web is down")
 		c.restoreBackup(n, "", c.takeBackup(n))
 		c.grantLease(n, "web-4", time.Second)
-		p.expect(10*time.Second, "web is down")
+		p.expect(10*time.Second, "rollcall warning: web is down")
 	})
 }
 
@@ -148,7 +148,7 @@ func TestReceiversHearOfLostVotersAndALostMajority(t *testing.T) {
 		p.start(3, "n2", "n3")
 		c.awaitReady()
 		c.killNode(c.nodes["n3"])
-		p.expect(40*time.Second, "node n3 is unreachable")
+		p.expect(40*time.Second, "rollcall critical: node n3 is unreachable")
 		if err := c.awaitLeader().Transfer(c.t.Context(), ""); err != nil {
 			c.t.Fatal(err)
 		}
@@ -157,7 +157,7 @@ func TestReceiversHearOfLostVotersAndALostMajority(t *testing.T) {
 		c.killNode(c.nodes["n1"])
 		p.expect(20 * time.Second)
 		p.take("alertmanager")
-		p.expect(20*time.Second, "n2 has lost the majority")
+		p.expect(20*time.Second, "rollcall critical: n2 has lost the majority")
 		posts := strings.Join(p.take("alertmanager"), "\n")
 		if !strings.Contains(posts, "RollcallMajorityLost") || !strings.Contains(posts, "RollcallVoterLost") || !strings.Contains(posts, `"endsAt":"2000-01-01T06:`) {
 			c.t.Errorf("Alertmanager got %s", posts)
@@ -184,7 +184,7 @@ func TestPingsStopWhileAReceiverKeepsFailing(t *testing.T) {
 			c.t.Errorf("%d pings, and the failing tasks %+v", len(pings), tasks)
 		}
 		p.respond("webhook", 0)
-		p.expect(40*time.Second, "web is down")
+		p.expect(40*time.Second, "rollcall critical: web is down")
 		if pings, tasks := p.take("ping"), n.failing.List(); len(pings) != 1 || len(tasks) != 0 {
 			c.t.Errorf("%d pings, and the failing tasks %+v", len(pings), tasks)
 		}
@@ -199,12 +199,12 @@ func TestOthersHearOfABrokenReceiverOnceDespiteFailovers(t *testing.T) {
 		p.start(3, "n1", "n2", "n3")
 		c.awaitReady()
 		c.grantLease(c.awaitLeader(), "web-1", time.Second)
-		p.expect(20*time.Second, "web is down")
-		p.expect(25*time.Second, "receiver slack keeps failing")
+		p.expect(20*time.Second, "rollcall warning: web is down")
+		p.expect(25*time.Second, "rollcall critical: web is down", "rollcall warning: receiver slack keeps failing")
 		if posts := p.take("ntfy"); len(posts) != 1 || strings.Contains(posts[0], "slack") {
 			c.t.Errorf("after a short failure, the phone got %q", posts)
 		}
-		p.expect(5*time.Minute, "receiver slack keeps failing")
+		p.expect(5*time.Minute, "rollcall critical: receiver slack keeps failing")
 		if posts := p.take("ntfy"); len(posts) != 1 || !strings.Contains(posts[0], "receiver slack is failing: slack responded with 502") || strings.Contains(posts[0], "hush") {
 			c.t.Errorf("the phone got %q", posts)
 		}
@@ -230,7 +230,7 @@ func TestAReceiverThatRefusesIsCriticalUntilItIsRemoved(t *testing.T) {
 			p.start(1, "n1")
 			c.awaitReady()
 			c.grantLease(c.nodes["n1"], "web-1", time.Second)
-			p.expect(45*time.Second, "receiver "+format+" keeps failing")
+			p.expect(45*time.Second, "rollcall critical: receiver "+format+" keeps failing")
 			if err := c.nodes["n1"].SetReceivers(p.specs[:1]); err != nil {
 				c.t.Fatal(err)
 			}

@@ -64,7 +64,7 @@ func TestWatchNotifiesAlertmanager(t *testing.T) {
 	watch := clustertest.NewProcess(t, "watch")
 	startWatch := func() {
 		check(t, watch.Start(localcluster.Command(rollcall, "watch", "--addr", c.Nodes[0].HTTP, "--post", "http://"+alertmanager,
-			"--format", "alertmanager", "--label", "cluster=shop", "--state", filepath.Join(dir, "state"), "--group-wait", "6s", "--grace", "1s")))
+			"--format", "alertmanager", "--label", "cluster=shop", "--state", filepath.Join(dir, "state"), "--group-wait", "6s", "--grace", "1s", "--by-severity=false")))
 	}
 	startWatch()
 	eventually(t, func(context.Context) error {

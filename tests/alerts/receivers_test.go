@@ -185,7 +185,7 @@ func TestTheClusterNotifiesDespiteAFailover(t *testing.T) {
 	instance.Kill()
 	c.Nodes[leader].Kill()
 	awaitText(t, "/hook web-1\n", box.String)
-	awaitText(t, "Subject: rollcall: web is down", mail)
+	awaitText(t, "Subject: rollcall warning: web is down", mail)
 	if text := mail(); strings.Count(text, "Subject:") != 1 || !strings.Contains(text, "['ann@example.com', 'bob@example.com']") {
 		t.Errorf("want one message to both:\n%s", text)
 	}
@@ -198,7 +198,7 @@ func TestTheClusterNotifiesDespiteAFailover(t *testing.T) {
 		n.Signal(syscall.SIGHUP)
 	}
 	awaitText(t, "['cy@example.com']", mail)
-	if text := mail(); strings.Count(text, "rollcall: web is down") != 2 {
+	if text := mail(); strings.Count(text, "rollcall warning: web is down") != 2 {
 		t.Errorf("want two messages:\n%s", text)
 	}
 
@@ -238,8 +238,8 @@ func TestADeletedMailboxIsAnIncidentUntilItIsRemoved(t *testing.T) {
 	c.Start()
 	eventually(t, c.WaitReady)
 	startInstance(t, c, "web-1").Kill()
-	awaitText(t, "Subject: rollcall: web is down", mail)
-	awaitText(t, "Subject: rollcall: receiver email keeps failing", mail)
+	awaitText(t, "Subject: rollcall warning: web is down", mail)
+	awaitText(t, "Subject: rollcall warning: receiver email keeps failing", mail)
 	awaitText(t, "refused gone@example.com: 550", func() string {
 		return clustertest.Output(t, localcluster.Command(rollcall, "incidents", "--addr", c.Nodes[0].HTTP, "-o", "json"))
 	})

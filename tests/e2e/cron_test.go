@@ -138,7 +138,7 @@ func TestCronGuide(t *testing.T) {
 	g := newCronGuide(t)
 	const failedRun = `\} \[failed exit code 3, timed true: no space left on device`
 	g.gives(g.line("ping backup --schedule"), 3, "backup", `failed \{30 2 \* \* 1-5 \S+ 0 600000 7200000`+failedRun)
-	g.awaitAlert(regexp.MustCompile(`2027.* UTC|db1|11m7s`).ReplaceAllString(g.line("rollcall: job backup has failed"), ".+"))
+	g.awaitAlert(regexp.MustCompile(`2027.* UTC|db1|11m7s`).ReplaceAllString(g.line("rollcall critical: job backup has failed"), ".+"))
 	g.sh(0, g.line("jobs show")+" | grep 'no space'")
 	g.sh(0, "rollcall jobs | grep 'backup *failed'")
 	g.lines["rollcall jobs"] = true

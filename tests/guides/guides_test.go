@@ -104,7 +104,7 @@ func letAServerDie(s *site) {
 	s.token = s.createToken("rollcall token create --role admin")
 	s.run(s.code("alerts", "sh", "exit 7") + " || true")
 
-	_, sample, _ := strings.Cut(s.code("alerts", "", "rollcall: web is down"), "healthy\n")
+	_, sample, _ := strings.Cut(s.code("alerts", "", "rollcall warning: web is down"), "healthy\n")
 	who, _, _ := strings.Cut(sample, " at ")
 	s.await("rollcall incidents -o json | grep -F '" + who + "'")
 }

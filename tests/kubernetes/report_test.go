@@ -69,9 +69,9 @@ func TestFailedAndMissedRunsRaiseAlerts(t *testing.T) {
 	apps := user.deployApplications(nodes)
 
 	const (
-		failed    = "rollcall: job report has failed"
+		failed    = "rollcall critical: job report has failed"
 		recovered = "rollcall: job report is ok again"
-		late      = "rollcall: job report is late"
+		late      = "rollcall critical: job report is late"
 	)
 
 	// The first run fails, and the next is one that Kubernetes schedules.

@@ -320,7 +320,7 @@ func (e *example) brokenRelease() {
 	e.rollBack("web:broken", "has died: exit code 1", "before it was healthy: exit code 1")
 
 	e.sh("docker exec " + e.inspectReplicas("{{.Id}}")[0] + " wget http://127.0.0.1/panic || true")
-	e.slack.expectMessage("^rollcall: web is (degraded|recovering from a failure)\n(?s:.*) UTC: exit code 2\n")
+	e.slack.expectMessage("^rollcall warning: web is (degraded|recovering from a failure)\n(?s:.*) UTC: exit code 2\n")
 }
 
 func (e *example) hungRelease() { e.rollBack("web:hung", "within 2m", "is unhealthy") }

@@ -60,7 +60,8 @@ func inWorld(t *testing.T, format notify.Format, test func(w *world)) {
 			Receiver: notify.Receiver{
 				Format: format, Target: &webhook.Target{URL: endpoint, Transport: w.mock}, NS: wire.DefaultNS,
 				GroupWait: 3 * time.Second, Timeout: 30 * time.Second, RetryPause: time.Second, Grace: 30 * time.Second,
-				Advice: "check --post",
+				Advice:  "check --post",
+				Uniform: true, // one message per change; severity_test.go has the default
 			},
 			Watch: w.watch, Get: w.get, Save: w.save, Log: w,
 			Probe: func(context.Context) (err error) { w.locked(func() { err = w.outage }); return err },

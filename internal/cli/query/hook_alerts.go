@@ -36,7 +36,7 @@ type alertFlags struct {
 	format, dashboard             string
 	minimums, labels              []string
 	groupWait, grace, forgetAfter time.Duration
-	owned, test                   bool
+	owned, test, bySeverity       bool
 }
 
 func (a *alertFlags) AddFlags(cmd *cobra.Command) {
@@ -49,6 +49,7 @@ func (a *alertFlags) AddFlags(cmd *cobra.Command) {
 	f.StringArrayVar(&a.labels, "label", nil, "add NAME=VALUE to each alert, such as cluster=prod; may be repeated")
 	f.StringVar(&a.dashboard, "dashboard-url", "", "link alerts to the dashboard at this URL, or to none if it is empty (default: the first --addr, unless that is loopback)")
 	f.BoolVar(&a.owned, "include-owned", false, "also alert on leases that have an owner, such as people's devices")
+	f.BoolVar(&a.bySeverity, "by-severity", true, "send a failure as a warning, and only an outage as critical; with =false, each failure is critical")
 	f.BoolVar(&a.test, "test", false, "send one test alert and exit")
 	command.RefuseEmpty(cmd, "min-instances")
 	command.AddPreRun(cmd, a.checkFlags)
@@ -56,7 +57,7 @@ func (a *alertFlags) AddFlags(cmd *cobra.Command) {
 
 func (a *alertFlags) checkFlags(cmd *cobra.Command) error {
 	f := cmd.Flags()
-	for _, name := range []string{"min-instances", "grace", "group-wait", "forget-after", "label", "dashboard-url", "include-owned", "test"} {
+	for _, name := range []string{"min-instances", "grace", "group-wait", "forget-after", "label", "dashboard-url", "include-owned", "by-severity", "test"} {
 		if f.Changed(name) && !f.Changed("format") {
 			return exit.Usagef("--%s needs --format and --post", name)
 		}
@@ -126,7 +127,7 @@ func (c *watchCommand) alertReceiver(cmd *cobra.Command) (r notify.Receiver, err
 	h := &c.hook
 	r = notify.Receiver{
 		Format: notify.Format(c.alerts.format), NS: cmp.Or(c.Namespace(), wire.DefaultNS), GroupWait: c.alerts.groupWait,
-		Timeout: h.timeout, RetryPause: h.pause, SkipFailed: h.skipFailed, Grace: c.alerts.grace,
+		Timeout: h.timeout, RetryPause: h.pause, SkipFailed: h.skipFailed, Grace: c.alerts.grace, Uniform: !c.alerts.bySeverity,
 		TimeoutName: "--hook-timeout", Advice: "check --post, --format and --header-file",
 	}
 	if cmd.Flags().Changed("tries") || h.skipFailed {

@@ -11,7 +11,7 @@ import (
 const web1Died = "RollcallInstanceDied web-1 default web critical"
 
 func TestAlertmanagerKeepsAlertsUntilTheyEnd(t *testing.T) {
-	inWorld(t, Alertmanager, func(w *world) {
+	inUniformWorld(t, Alertmanager, func(w *world) {
 		w.register("web-1")
 		w.crash("web-1")
 		w.expectFiring(10*time.Minute, web1Died)
@@ -34,10 +34,10 @@ func TestAlertmanagerHearsOfAQuickRestart(t *testing.T) {
 			w.register("web-1")
 			w.expectFiring(time.Minute)
 			w.mock.Respond(0, "")
-			if w.expectFiring(20*time.Second, web1Died); failover {
+			if w.expectFiring(20*time.Second, web1Warning); failover {
 				w.restart()
 			}
-			w.expectFiring(20*time.Second, web1Died) // past a group_wait of 30 s
+			w.expectFiring(20*time.Second, web1Warning) // past a group_wait of 30 s
 			w.expectFiring(2 * soon)
 			w.restart()
 			w.expectFiring(time.Second)
@@ -46,7 +46,7 @@ func TestAlertmanagerHearsOfAQuickRestart(t *testing.T) {
 }
 
 func TestAnOpenIncidentAlwaysHasAnAlert(t *testing.T) {
-	inWorld(t, Alertmanager, func(w *world) {
+	inUniformWorld(t, Alertmanager, func(w *world) {
 		w.register("web-1", "web-2", "web-3")
 		w.crash("web-1", "web-2")
 		w.leave("web-3")
@@ -62,7 +62,7 @@ func TestAnOpenIncidentAlwaysHasAnAlert(t *testing.T) {
 
 func TestAlertsAboutExpectations(t *testing.T) {
 	const few, none, lock = "RollcallTooFewInstances default web critical", "RollcallNoInstances default web critical", "RollcallMissing cron default critical"
-	inWorld(t, Alertmanager, func(w *world) {
+	inUniformWorld(t, Alertmanager, func(w *world) {
 		w.register("web-1", "web-2")
 		w.expectSubject(wire.SubjectService, "web", 2)
 		w.crash("web-1")
@@ -78,7 +78,7 @@ func TestAlertsAboutExpectations(t *testing.T) {
 
 func TestAMachineStandsForDeathsButNotForChecks(t *testing.T) {
 	const machine, died, check = "RollcallInstanceDied agent:n1 default critical", "RollcallInstanceDied db@n1 default db critical", "RollcallCheckCritical pg@n1 default pg critical"
-	inWorld(t, Alertmanager, func(w *world) {
+	inUniformWorld(t, Alertmanager, func(w *world) {
 		w.register("agent:n1", "pg@n1", "db@n1")
 		w.turnCritical("pg@n1")
 		w.expectFiring(time.Minute, check)

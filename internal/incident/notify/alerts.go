@@ -50,12 +50,15 @@ func (s *Sender) wantedAlerts(incidents []*incident.Incident, next *board, now t
 	}
 	for _, in := range incidents {
 		alerts := s.failureAlerts(in)
-		warning := in.Severity() == wire.SeverityWarning && (s.BySeverity || in.IsOnlyWarning())
+		warning := in.Severity() == wire.SeverityWarning && (!s.Uniform || in.IsOnlyWarning())
 		if !warning || len(alerts) == 0 {
 			alerts = append(alerts, s.subjectAlerts(in, len(alerts) == 0, next, now)...)
 		}
 		for _, a := range alerts {
-			if a.warning, a.about = warning, in.Thing(); !a.over || a.ended > s.state.Settled {
+			// With the user's own severity, Alertmanager cannot tell the warning of an id from its outage.
+			a.warning = warning && s.Labels["severity"] == ""
+			a.about = in.Thing()
+			if !a.over || a.ended > s.state.Settled {
 				add(a)
 			}
 		}

@@ -36,9 +36,9 @@ func (r *Receiver) viewsOf(in *incident.Incident) [2]*incident.Incident {
 	case r.isOwnFailure(in):
 	case r.Filter.Critical:
 		view = in.OutageView()
-	case !r.BySeverity && isProgram:
+	case r.Uniform && isProgram:
 		view = in
-	case !r.BySeverity:
+	case r.Uniform:
 		view = in.FailureView()
 	case r.Format != Alertmanager:
 		view = in.CombinedView(!isProgram)

@@ -75,7 +75,7 @@ func (m *partialMailer) Send(context.Context, string, string) error {
 }
 
 func TestAMailThatReachesSomeIsReportedAndNotRepeated(t *testing.T) {
-	inWorld(t, Email, func(w *world) {
+	inUniformWorld(t, Email, func(w *world) {
 		var reported error
 		mailer := new(partialMailer)
 		w.Receiver.Mailer, w.sender.Report = mailer, func(err error) { reported = err }

@@ -39,7 +39,7 @@ func TestOnlyAChatBySeverityHearsOfAnOutageThatEndsFirst(t *testing.T) {
 	}{"by severity": {Slack, true, true}, "plain": {Slack, false, false}, "program": {Webhook, true, false}} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, c.format, func(w *world) {
-				w.Receiver.BySeverity = c.bySeverity
+				w.Receiver.Uniform = !c.bySeverity
 				w.loopReplicas()
 				if c.hears {
 					w.checkContains(w.expect(time.Minute, "web no longer has an outage, but is flapping"), "is over after 1m2", "counts as flapping")
@@ -55,7 +55,6 @@ func TestOnlyAChatBySeverityHearsOfAnOutageThatEndsFirst(t *testing.T) {
 
 func TestAnOutageEndsWhileItsServiceIsDegraded(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
-		w.Receiver.BySeverity = true
 		w.register("web-1", "web-2")
 		w.take(time.Minute)
 		w.crash("web-1", "web-2")
@@ -68,7 +67,7 @@ func TestAnOutageEndsWhileItsServiceIsDegraded(t *testing.T) {
 }
 
 func TestASecondAbsenceHasItsOwnDuration(t *testing.T) {
-	inWorld(t, Slack, func(w *world) {
+	inUniformWorld(t, Slack, func(w *world) {
 		w.register("web-1")
 		for range 2 {
 			w.crash("web-1")
@@ -80,7 +79,7 @@ func TestASecondAbsenceHasItsOwnDuration(t *testing.T) {
 }
 
 func TestAFlappingCheckInAChat(t *testing.T) {
-	inWorld(t, Slack, func(w *world) {
+	inUniformWorld(t, Slack, func(w *world) {
 		w.register("web-1")
 		w.flapCheck(2)
 		w.mock.Take()
@@ -96,6 +95,6 @@ func TestAFlappingCheckPagesAsFailing(t *testing.T) {
 		w.Receiver.Filter.Critical = true
 		w.register("web-1")
 		w.flapCheck(6)
-		w.checkContains(w.expect(soon, "web is down"), "service web keeps failing its check")
+		w.checkContains(w.expect(soon, "rollcall critical: web is down"), "service web keeps failing its check")
 	})
 }

@@ -55,6 +55,15 @@ func inWorld(t *testing.T, format Format, test func(w *world)) {
 	})
 }
 
+// inUniformWorld has a receiver with by-severity: false, which gets one message or alert for each failure.
+func inUniformWorld(t *testing.T, format Format, test func(w *world)) {
+	t.Helper()
+	inWorld(t, format, func(w *world) {
+		w.Receiver.Uniform = true
+		test(w)
+	})
+}
+
 // restart replaces the sender by one that has only the stored state.
 func (w *world) restart() {
 	state := NewState(w.input.Step)

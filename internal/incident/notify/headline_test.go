@@ -22,7 +22,7 @@ func (w *world) expire(id string, d incident.Details) {
 }
 
 func TestHeadlineLeadsWithThingsAndTheirStates(t *testing.T) {
-	inWorld(t, Slack, func(w *world) {
+	inUniformWorld(t, Slack, func(w *world) {
 		w.Receiver.Dashboard = "https://r.example/"
 		w.register("agent:db1", "postgres@db1", "redis@db1", "payments-1", "search-1", "web-1", "web-2", "web-3")
 		w.take(time.Minute)
@@ -60,7 +60,7 @@ func TestEachKindHasItsNameStateAndPage(t *testing.T) {
 			"lock orders/1042 (&lt;!here&gt;) x is held again",
 		},
 	} {
-		inWorld(t, Slack, func(w *world) {
+		inUniformWorld(t, Slack, func(w *world) {
 			w.Receiver.Dashboard = "https://r.example/"
 			d := incident.Details{LockName: name}
 			w.put(c.id, c.lease, d)
@@ -79,7 +79,7 @@ func TestEachKindHasItsNameStateAndPage(t *testing.T) {
 }
 
 func TestLongHeadlineCountsWhatTheLinesName(t *testing.T) {
-	inWorld(t, Slack, func(w *world) {
+	inUniformWorld(t, Slack, func(w *world) {
 		long := strings.Repeat("x", 45)
 		ids := []string{"a" + long + "-1", "b" + long + "-1", "c" + long + "-1", "lone" + long, "web-1"}
 		w.register(append(ids, "web-2")...)
@@ -91,7 +91,7 @@ func TestLongHeadlineCountsWhatTheLinesName(t *testing.T) {
 }
 
 func TestHeadlineOfASecondAbsenceHasItsOwnDuration(t *testing.T) {
-	inWorld(t, Slack, func(w *world) {
+	inUniformWorld(t, Slack, func(w *world) {
 		w.register("web-1")
 		for range 2 {
 			w.crash("web-1")
@@ -106,9 +106,9 @@ func TestAlertmanagerGetsTheThingInAnnotations(t *testing.T) {
 	inWorld(t, Alertmanager, func(w *world) {
 		w.register("web-1")
 		w.crash("web-1")
-		w.expectFiring(soon, web1Died)
+		w.expectFiring(soon, web1Warning)
 
-		got := wire.ThingRef{Kind: w.mock.Annotation(web1Died, "kind"), Name: w.mock.Annotation(web1Died, "name"), State: w.mock.Annotation(web1Died, "state")}
+		got := wire.ThingRef{Kind: w.mock.Annotation(web1Warning, "kind"), Name: w.mock.Annotation(web1Warning, "name"), State: w.mock.Annotation(web1Warning, "state")}
 		if got != (wire.ThingRef{Kind: "service", Name: "web", State: "down"}) {
 			t.Errorf("the annotations say %+v", got)
 		}
@@ -124,7 +124,7 @@ func TestLockIsNotCalledHeldAfterAnEviction(t *testing.T) {
 		w.take(time.Minute)
 
 		w.change(incident.Absent, incident.Evicted, incident.Details{TTLMS: time.Hour.Milliseconds()}, holder)
-		w.expect(soon, "lock cron has lost a contender")
+		w.expect(soon, "rollcall warning: lock cron has lost a contender")
 		if summary := w.input.Open[0].Summary(); !strings.HasPrefix(summary, "lock cron has lost a contender: after the eviction") {
 			t.Errorf("the summary is %q", summary)
 		}

@@ -9,7 +9,7 @@ func TestMessagesLinkToTheNarrowestPage(t *testing.T) {
 			w.register(ids...)
 			w.crash(ids...)
 			w.take(soon)
-			w.checkContains(w.mock.Messages[0], "rollcall shop: ", "\nhttps://n1.example/#/"+page+"?ns=shop")
+			w.checkContains(w.mock.Messages[0], "rollcall shop warning: ", "\nhttps://n1.example/#/"+page+"?ns=shop")
 		})
 	}
 }

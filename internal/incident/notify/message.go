@@ -43,6 +43,7 @@ type message struct {
 	warning   bool            // and the receiver is to see that none of it is critical
 	quiet     bool            // it is good news, which is to make no sound
 	untracked bool            // something has ended without a recovery
+	test      bool            // it rings as an outage does, but its title claims none
 }
 
 // compose puts news into words. The message has no lines if there is none.
@@ -59,6 +60,7 @@ func (r *Receiver) compose(items []*item) (m message) {
 	critical := slices.ContainsFunc(items, func(it *item) bool { return !it.warning && it.tone == bad })
 	m.trouble, m.untracked = items[0].tone == bad, items[len(items)-1].tone == untracked
 	m.quiet = r.Resolved == ResolvedQuiet && !m.trouble
+	m.test = items[0].notice == kindTest
 
 	headline, unnamed := m.headlineOf(items)
 	r.entitle(&m, headline, critical)
@@ -128,13 +130,13 @@ func (r *Receiver) entitle(m *message, headline string, critical bool) {
 	if critical {
 		m.severity = wire.SeverityCritical
 	} else if m.trouble {
-		m.severity, m.warning = wire.SeverityWarning, r.BySeverity
+		m.severity, m.warning = wire.SeverityWarning, !r.Uniform
 	}
 	origin := "rollcall"
 	if m.ns != wire.DefaultNS {
 		origin += " " + m.ns
 	}
-	if r.BySeverity && m.trouble {
+	if !r.Uniform && m.trouble && !m.test {
 		origin += " " + m.severity
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Labels)) {

@@ -12,7 +12,7 @@ import (
 
 func TestADeathAndAReturnWithItsDuration(t *testing.T) {
 	for id, want := range map[string][2]string{"web-1": {"web is down", "web is up again"}, "lone": {"instance lone is dead", "instance lone is up again"}} {
-		inWorld(t, Ntfy, func(w *world) {
+		inUniformWorld(t, Ntfy, func(w *world) {
 			w.register(id)
 			w.crash(id)
 			w.checkContains(w.expect(4*time.Minute, want[0]+" [high]"), "failed at 2000-01-01 00:00:00 UTC: exit code 7")
@@ -26,9 +26,9 @@ func TestAServiceThatRecoversThroughOthers(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
 		w.register("web-1", "web-2", "web-3")
 		w.crash("web-1")
-		w.checkContains(w.expect(soon, "web is degraded"), "2 of 3")
+		w.checkContains(w.expect(soon, "rollcall warning: web is degraded"), "2 of 3")
 		w.turnCritical("web-2")
-		w.checkContains(w.expect(soon, "web is degraded"), "disk full")
+		w.checkContains(w.expect(soon, "rollcall warning: web is degraded"), "disk full")
 		w.change(incident.Idle, incident.NotEnded, incident.Details{}, "web-2")
 		w.expect(time.Minute)
 		w.register("web-4", "web-5")
@@ -43,7 +43,7 @@ func TestAMinimumAndADismissal(t *testing.T) {
 		w.register("web-1")
 		w.expectSubject(wire.SubjectService, "web", 2)
 		w.expectSubject(wire.SubjectMachine, "db1", 0)
-		w.expect(time.Minute, "machine db1 is missing; web is degraded")
+		w.expect(time.Minute, "rollcall critical: machine db1 is missing; web is degraded")
 		w.register("web-2")
 		w.expect(time.Minute, "web is up again")
 		w.engine.Dismiss(w.input.Open[0], wire.Dismissal{Author: "ann", Reason: "sold\nit"})
@@ -52,7 +52,7 @@ func TestAMinimumAndADismissal(t *testing.T) {
 }
 
 func TestADeadMachineIsOneMessageThatNamesItsServices(t *testing.T) {
-	inWorld(t, Slack, func(w *world) {
+	inUniformWorld(t, Slack, func(w *world) {
 		services := numbered("s%02d@n1", 20)
 		w.register(append(services, "agent:n1")...)
 		w.killMachine("n1", services...)
@@ -69,14 +69,14 @@ func TestUnlistedFailuresAreCounted(t *testing.T) {
 		ids := numbered("web-%03d", 121)
 		w.register(ids...)
 		w.crash(ids[:120]...)
-		w.checkContains(w.expect(soon, "web is degraded"), "web-009 and 110 more", "1 of 121")
+		w.checkContains(w.expect(soon, "rollcall warning: web is degraded"), "web-009 and 110 more", "1 of 121")
 		w.crash(ids[120])
-		w.checkContains(w.expect(soon, "web is down"), "0 of 121")
+		w.checkContains(w.expect(soon, "rollcall warning: web is down"), "0 of 121")
 	})
 }
 
 func TestAMassDeathIsOneMessage(t *testing.T) {
-	inWorld(t, Webhook, func(w *world) {
+	inUniformWorld(t, Webhook, func(w *world) {
 		ids := numbered("lone%d", 100_000)
 		w.register(ids...)
 		for i := range 20 {
@@ -91,7 +91,7 @@ func TestAMassDeathIsOneMessage(t *testing.T) {
 }
 
 func TestSilencesAndReminders(t *testing.T) {
-	inWorld(t, Slack, func(w *world) {
+	inUniformWorld(t, Slack, func(w *world) {
 		w.Receiver.Remind = 10 * time.Minute
 		w.register("a-1", "b-1")
 		w.silence("a", 30*time.Minute)
@@ -124,7 +124,7 @@ func TestFilters(t *testing.T) {
 		{Filter{Tags: []string{"eu"}}, "web is down", "web-3"},
 		{Filter{}, "machine n1 is dead; web and [shop] db are down", "web@n1 web-2 web-3 db-1"},
 	} {
-		inWorld(t, Slack, func(w *world) {
+		inUniformWorld(t, Slack, func(w *world) {
 			w.Receiver.Filter = c.filter
 			w.register("agent:n1", "web@n1", "web-2", "web-3")
 			w.killMachine("n1", "web@n1")
@@ -156,7 +156,7 @@ func TestClientsTextStaysText(t *testing.T) {
 			w.register(ids...)
 			w.change(incident.Absent, incident.Failed, incident.Details{Quote: hostile + strings.Repeat("&é", 200)}, ids...)
 			w.take(soon)
-			w.checkContains(fmt.Sprint(w.mock.Messages), "[rollcall shop site=Zürich: s000, s001, s002 and 12 more services are down", want, "more lines]")
+			w.checkContains(fmt.Sprint(w.mock.Messages), "[rollcall shop warning site=Zürich: s000, s001, s002 and 12 more services are down", want, "more lines]")
 		})
 	}
 }

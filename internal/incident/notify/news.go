@@ -53,6 +53,8 @@ type item struct {
 	past  bool          // its trouble has ended
 	moot  bool          // the headline leaves it out, because another item says how it has ended
 
+	notice Kind // empty unless it is the beginning of a notice
+
 	text    string
 	output  string // the last lines of a job
 	context string // a line about its thing, shared with other items
@@ -227,7 +229,9 @@ func (s *State) news(r *Receiver, incidents []*incident.Incident) (items []*item
 	for _, n := range s.Notices {
 		at, about := place{ns: r.NS, id: n.ID}, wire.ThingRef{Name: n.ID}
 		if !n.Told {
-			items = append(items, &item{place: at, about: about, says: noticePhrases[n.Kind][0], grave: true, text: n.Text})
+			it := &item{place: at, about: about, says: noticePhrases[n.Kind][0], text: n.Text, notice: n.Kind}
+			it.grave, it.warning = true, n.Kind == Gap
+			items = append(items, it)
 		}
 		if n.Outcome != "" {
 			items = append(items, &item{place: at, tone: good, about: about, says: noticePhrases[n.Kind][1], text: n.Outcome})

@@ -34,9 +34,10 @@ type Receiver struct {
 	Dashboard Dashboard
 	// Partial says that the rules see only some instances of a service, and so cannot tell its state.
 	Partial bool
-	// BySeverity lets labels and priorities follow the severity, and makes news of a warning that turns critical.
-	BySeverity bool
-	Resolved   Resolved
+	// Uniform is by-severity: false. A failure then gets the labels and the priority of an outage, and a warning
+	// that turns critical is no news.
+	Uniform  bool
+	Resolved Resolved
 
 	GroupWait time.Duration // news is sent when there has been no more for this long
 	Remind    time.Duration // between reminders of open incidents; 0 sends none

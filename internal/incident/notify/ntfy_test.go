@@ -28,8 +28,9 @@ func TestAPriorityInTheURLOfNtfyCounts(t *testing.T) {
 	} {
 		inWorld(t, Ntfy, func(w *world) {
 			w.Receiver.Target.URL.RawQuery, w.Receiver.Target.Header = c.query, c.header
+			w.Receiver.Uniform = !c.tuned
 			if c.tuned {
-				w.Receiver.BySeverity, w.Receiver.Resolved = true, ResolvedQuiet
+				w.Receiver.Resolved = ResolvedQuiet
 			}
 
 			w.register("web-1", "web-2")

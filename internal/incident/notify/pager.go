@@ -47,7 +47,7 @@ func (r *Receiver) views(input Input, after incident.Step) []*incident.Incident 
 	}
 
 	wholes := *r
-	wholes.BySeverity = false
+	wholes.Uniform = true
 	for _, in := range wholes.choose(input, after) {
 		warning := in.WithoutOutage()
 		if outage := paged[in.ID]; outage != nil && (outage.Ended == 0 || outage.Ended >= in.Worsened) {

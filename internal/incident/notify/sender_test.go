@@ -11,7 +11,7 @@ import (
 )
 
 func TestANewReceiverHearsOnlyOfOpenIncidents(t *testing.T) {
-	inWorld(t, Slack, func(w *world) {
+	inUniformWorld(t, Slack, func(w *world) {
 		w.register("a-1", "b-1", "b-2")
 		w.crash("a-1", "b-1", "b-2")
 		w.register("a-1", "b-1")
@@ -25,7 +25,7 @@ func TestANewReceiverHearsOnlyOfOpenIncidents(t *testing.T) {
 }
 
 func TestASuccessorRepeatsTheMessageInFlightWithItsKey(t *testing.T) {
-	inWorld(t, Webhook, func(w *world) {
+	inUniformWorld(t, Webhook, func(w *world) {
 		w.register("a-1")
 		before := w.stored
 		w.crash("a-1")
@@ -54,7 +54,7 @@ func TestRetries(t *testing.T) {
 		{http.StatusBadRequest, "", 20, "refused the details", "400"},
 		{-1, "", 17, "exit code 7", "took longer than the timeout of 30s"},
 	} {
-		inWorld(t, Slack, func(w *world) {
+		inUniformWorld(t, Slack, func(w *world) {
 			w.register("a-1", "b-1")
 			w.mock.Respond(c.status, c.retryAfter)
 			w.crash("a-1")
@@ -72,7 +72,7 @@ func TestRetries(t *testing.T) {
 }
 
 func TestALimitOnTries(t *testing.T) {
-	inWorld(t, Slack, func(w *world) {
+	inUniformWorld(t, Slack, func(w *world) {
 		w.Receiver.Tries, w.Receiver.Advice = 3, "check --post"
 		w.mock.Respond(http.StatusGone, "")
 		w.register("a-1")
@@ -92,7 +92,7 @@ func TestNotices(t *testing.T) {
 		w.sender.Raise(Blind, "no leader")
 		w.sender.Raise(Gap, "gone")
 		w.sender.Resolve(Gap, "")
-		w.expect(soon, "cannot follow the cluster; events were missed")
+		w.expect(soon, "rollcall critical: cannot follow the cluster; events were missed")
 		w.restart()
 		w.sender.Raise(Blind, "no leader")
 		w.expect(soon)

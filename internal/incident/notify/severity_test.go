@@ -9,6 +9,11 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 )
 
+const (
+	web1Warning = "RollcallInstanceDied web-1 default web warning"
+	webOutage   = "RollcallTooFewInstances default web critical"
+)
+
 func TestAPhoneHearsOnlyOfOutages(t *testing.T) {
 	inWorld(t, Ntfy, func(w *world) {
 		w.Receiver.Filter.Critical, w.Receiver.Remind = true, time.Hour
@@ -20,8 +25,8 @@ func TestAPhoneHearsOnlyOfOutages(t *testing.T) {
 		w.expect(2 * time.Hour)
 		w.crash("web-2")
 		w.expect(30 * time.Second)
-		w.checkContains(w.expect(soon, "web is down [high]"), "exit code 7", "0 of 2")
-		w.expect(time.Hour, "reminder: service web is down: 0 of 2 instances healthy [high]")
+		w.checkContains(w.expect(soon, "rollcall critical: web is down [high]"), "exit code 7", "0 of 2")
+		w.expect(time.Hour, "rollcall critical: reminder: service web is down: 0 of 2 instances healthy [high]")
 		w.restart()
 		w.register("web-3")
 		w.checkContains(w.expect(3*time.Hour, "web no longer has an outage, but is degraded [default]"), "with 1 healthy instance after 1h")
@@ -30,13 +35,13 @@ func TestAPhoneHearsOnlyOfOutages(t *testing.T) {
 	})
 }
 
-func TestPrioritiesFollowTheSeverityOnlyByOption(t *testing.T) {
+func TestPrioritiesFollowTheSeverityUnlessUniform(t *testing.T) {
 	for option, want := range map[bool][]string{
 		false: {"instance lone is dead [high]"},
 		true:  {"rollcall warning: instance lone is dead [default]", "rollcall critical: instance lone is dead [high]"},
 	} {
 		inWorld(t, Ntfy, func(w *world) {
-			w.Receiver.BySeverity = option
+			w.Receiver.Uniform = !option
 			w.register("lone")
 			w.crash("lone")
 			w.expect(time.Hour, want...)
@@ -44,18 +49,17 @@ func TestPrioritiesFollowTheSeverityOnlyByOption(t *testing.T) {
 	}
 }
 
-func TestLabelsFollowTheSeverityOnlyByOption(t *testing.T) {
-	const warning, outage = "RollcallInstanceDied web-1 default web warning", "RollcallTooFewInstances default web critical"
+func TestLabelsFollowTheSeverityUnlessUniform(t *testing.T) {
 	for _, c := range []struct {
 		bySeverity, critical bool
 		first, later         []string
 	}{
 		{first: []string{web1Died}, later: []string{web1Died}},
-		{bySeverity: true, first: []string{warning}, later: []string{warning, outage}},
-		{critical: true, later: []string{outage}},
+		{bySeverity: true, first: []string{web1Warning}, later: []string{web1Warning, webOutage}},
+		{critical: true, later: []string{webOutage}},
 	} {
 		inWorld(t, Alertmanager, func(w *world) {
-			w.Receiver.BySeverity, w.Receiver.Filter.Critical = c.bySeverity, c.critical
+			w.Receiver.Uniform, w.Receiver.Filter.Critical = !c.bySeverity, c.critical
 			w.register("web-1")
 			w.crash("web-1")
 			w.expectFiring(soon, c.first...)
@@ -70,7 +74,7 @@ func TestLabelsFollowTheSeverityOnlyByOption(t *testing.T) {
 
 func TestGoodNewsIsQuietOrOff(t *testing.T) {
 	for resolved, want := range map[Resolved][]string{ResolvedQuiet: {"instance lone is up again [low]"}, ResolvedOff: nil} {
-		inWorld(t, Ntfy, func(w *world) {
+		inUniformWorld(t, Ntfy, func(w *world) {
 			w.Receiver.Resolved = resolved
 			w.Receiver.Target.Header = map[string][]string{"Priority": {"max"}}
 			w.register("lone")
@@ -94,10 +98,10 @@ func TestFindings(t *testing.T) {
 		filter     Filter
 		begin, end string
 	}{
-		"all":   {Filter{}, "receiver chat keeps failing; certificate of web@n1 is expiring", "receiver chat has stopped failing; certificate of web@n1 was renewed or removed"},
-		"phone": {Filter{Critical: true}, "receiver chat keeps failing", "receiver chat has stopped failing"},
-		"chat":  {Filter{}, "certificate of web@n1 is expiring", "certificate of web@n1 was renewed or removed"},
-		"eu":    {Filter{Tags: []string{"eu"}}, "certificate of web@n1 is expiring", "certificate of web@n1 was renewed or removed"},
+		"all":   {Filter{}, "rollcall critical: receiver chat keeps failing; certificate of web@n1 is expiring", "receiver chat has stopped failing; certificate of web@n1 was renewed or removed"},
+		"phone": {Filter{Critical: true}, "rollcall critical: receiver chat keeps failing", "receiver chat has stopped failing"},
+		"chat":  {Filter{}, "rollcall warning: certificate of web@n1 is expiring", "certificate of web@n1 was renewed or removed"},
+		"eu":    {Filter{Tags: []string{"eu"}}, "rollcall warning: certificate of web@n1 is expiring", "certificate of web@n1 was renewed or removed"},
 	} {
 		inWorld(t, Slack, func(w *world) {
 			w.Receiver.Name, w.Receiver.Filter = name, c.filter
@@ -123,7 +127,6 @@ func TestCertificatesThatAlternateFloodNobody(t *testing.T) {
 		Subject: wire.Subject{Kind: wire.SubjectInstance, Name: "web"},
 	}}
 	inWorld(t, Slack, func(w *world) {
-		w.Receiver.BySeverity = true
 		for range 20 {
 			w.engine.SetFindings(wire.SourceCertificate, expiring)
 			w.take(time.Minute)
@@ -144,13 +147,12 @@ func TestThePageOfACrashLoopNamesItsService(t *testing.T) {
 			w.crash("web-1")
 			w.take(time.Second)
 		}
-		w.expect(soon, "web keeps failing")
+		w.expect(soon, "rollcall critical: web keeps failing")
 	})
 }
 
 func TestTheChatHearsWhatMakesAnOutage(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
-		w.Receiver.BySeverity = true
 		w.register("lone")
 		w.turnCritical("lone")
 		w.expect(time.Minute, "rollcall warning: instance lone is unhealthy", "rollcall critical: instance lone is unhealthy")
@@ -168,7 +170,7 @@ func TestTheChatHearsWhatMakesAnOutage(t *testing.T) {
 }
 
 func TestAPlainChatHearsOfEachReturnOnce(t *testing.T) {
-	inWorld(t, Slack, func(w *world) {
+	inUniformWorld(t, Slack, func(w *world) {
 		w.register("web-1")
 		for range 2 {
 			w.crash("web-1")

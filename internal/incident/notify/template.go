@@ -24,7 +24,7 @@ var shippedText = map[string]int{"discord": maxMessage, "teams": maxMessage, "pa
 
 var (
 	placeholder = regexp.MustCompile(`\$\{[\w|]*\}?`)
-	valueNames  = []string{"title", "text", "link", "severity", "resolved", "quiet", "to", "secret", "key", "subject"}
+	valueNames  = []string{"title", "text", "link", "severity", "warning", "resolved", "quiet", "to", "secret", "key", "subject"}
 	// lookalike matches an action of Go's templates, and one of valueNames as $text, $(text), {text} or {{ text }}.
 	lookalike = regexp.MustCompile(`(?i)\{\{-? *(\.|range |if |template )|(\$\(?|\{ *\$?)(` + strings.Join(valueNames, "|") + `)\b`)
 	// escapers has the suffixes of placeholders. Without one, the title and the text get plainEscaper.
@@ -155,7 +155,8 @@ func (t *Template) PerIncident() bool { return t != nil && t.Uses["key"] }
 func (r *Receiver) templateRequest(m message, key, subject string) request {
 	truth := map[bool]string{true: "true"}
 	values := map[string]string{
-		"title": m.title, "link": m.link, "severity": m.severity, "resolved": truth[!m.trouble], "quiet": truth[m.quiet],
+		"title": m.title, "link": m.link, "severity": m.severity,
+		"warning": truth[m.warning], "resolved": truth[!m.trouble], "quiet": truth[m.quiet],
 		"to": r.Template.To, "secret": r.Template.Secret, "key": key, "subject": subject,
 	}
 	body, _ := expand(r.Template.document, func(_, name, escape string) string {

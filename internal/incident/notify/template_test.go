@@ -57,7 +57,7 @@ func TestChatsSendGoodNewsQuietly(t *testing.T) {
 			w.Receiver.Resolved = ResolvedQuiet
 			w.register("lone")
 			w.crash("lone")
-			w.expect(soon, "instance lone is dead")
+			w.expect(soon, "rollcall warning: instance lone is dead")
 			w.register("lone")
 			w.expect(soon, "instance lone is up again [quiet]")
 		})
@@ -91,7 +91,7 @@ func TestAPagerGetsOneAlertForAnOutageWithoutAFailure(t *testing.T) {
 			if err := w.Receiver.SendTest(w.Context(), "hello"); err != nil {
 				w.Fatal(err)
 			}
-			w.expect(0, "test message [critical]", "resolved: test message [critical]")
+			w.expect(0, "test message [critical]", "resolved: rollcall: test message [critical]")
 		})
 	}
 }

@@ -23,6 +23,7 @@ func withDiscord(t *testing.T, test func(w *world, discord *notifytest.Discord))
 	} {
 		run := func(w *world) {
 			w.Receiver.Target.URL, _ = url.Parse("https://" + address)
+			w.Receiver.Uniform = true // one message
 			w.mock.Discord = new(notifytest.Discord)
 			w.register("a-1")
 			w.crash("a-1")
@@ -104,7 +105,7 @@ func TestADestinationThatIsGoneGetsItsNewsAfterARepair(t *testing.T) {
 		{403, `{"code": 10015, "message": "quota used up"}`, "10015, \"message\": \"quota used up\"}; next try", "1m"}, // not Discord's
 		{503, "no_service", "no_service; next try", "1m"},
 	} {
-		inWorld(t, Slack, func(w *world) {
+		inUniformWorld(t, Slack, func(w *world) {
 			w.mock.Reason = c.reason
 			w.mock.Respond(c.status, "")
 			w.register("a-1")

@@ -174,7 +174,7 @@ func (s Spec) parse() (*Receiver, error) {
 	r := &Receiver{private: map[string]string{}, described: Describe([]Spec{s}, true), deadKey: s.deadKey()}
 	r.Receiver = notify.Receiver{
 		Name: cmp.Or(s.one("name"), string(format)), Format: format, Timeout: attemptTimeout, RetryPause: time.Second, RefusalPauses: refusalPauses,
-		BySeverity: s.one("by-severity") == "true", Resolved: notify.Resolved(s.one("resolved")),
+		Uniform: s.one("by-severity") == "false", Resolved: notify.Resolved(s.one("resolved")),
 		Filter: notify.Filter{
 			Namespaces: s.all("namespace"), Services: s.all("service"), Kinds: s.all("kind"),
 			IDs: s.all("id"), Machines: s.all("machine"), Tags: s.all("tag"), Causes: s.all("cause"),

@@ -148,7 +148,7 @@ func (r *Receiver) acceptEvent(req *http.Request, body []byte) {
 	}
 	switch title, open := r.pages[e.Key]; {
 	case trigger && !open:
-		r.pages[e.Key] = strings.TrimPrefix(p.Summary, "rollcall: ") + " [" + p.Severity + "]"
+		r.pages[e.Key] = strings.TrimPrefix(p.Summary, "rollcall "+p.Severity+": ") + " [" + p.Severity + "]"
 		r.Messages = append(r.Messages, r.pages[e.Key]+"\n"+p.Details.Text)
 	case !trigger && open:
 		delete(r.pages, e.Key)
