@@ -32,6 +32,9 @@ func ParseFileCheck(body []byte) (c catalog.Check, serviceID string, err error) 
 	return definition.ParseFileCheck(body)
 }
 
+// Service returns the service, which nobody may change.
+func (f *FileService) Service() *catalog.Service { return f.reg.Service }
+
 // AddCheck adds a check that ParseFileCheck has returned.
 func (f *FileService) AddCheck(c catalog.Check) {
 	f.reg.Checks, f.CheckIDs = append(f.reg.Checks, c), append(f.CheckIDs, c.ID)

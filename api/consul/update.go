@@ -199,7 +199,8 @@ func (u *update) planServiceLease() {
 		g.Spec.Meta = catalog.WithDrainMark(g.Spec.Meta, kept)
 	}
 	g.Draining, g.Spec.Check = byOperator || r.Drained, u.leaseCheck(l, node)
-	if restarted && catalog.IsMarked(l) {
+	renamed := catalog.IsRetired(l) && l.Spec.Service != g.Spec.Service // its old service must see it leave
+	if (restarted || renamed) && catalog.IsMarked(l) {
 		u.endLease(u.public())
 	}
 	if restarted || !catalog.IsMarked(l) || main.ID != u.Stored.MainCheck().ID {

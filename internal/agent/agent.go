@@ -126,6 +126,7 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	a.link, err = link.New(link.Config{
 		Client: cfg.Client, Namespace: cfg.Namespace, Node: cfg.Node, Host: hostname, Address: cfg.Address, Datacenter: cfg.Datacenter, Version: cfg.Version,
 		Dir: cfg.Dir, Boot: cfg.bootID(), TTL: cfg.TTL, KeepDead: cfg.KeepDead, Published: a.store.Published, Findings: a.store.Findings, Logger: cfg.Logger,
+		ForgetRetired: a.store.ForgetRetired,
 	})
 	if err != nil {
 		return nil, err

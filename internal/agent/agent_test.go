@@ -38,8 +38,10 @@ type running struct {
 	*Agent
 	t      *testing.T
 	header http.Header
-	stop   func()
+	end    func(cause error)
 }
+
+func (r *running) stop() { r.end(nil) }
 
 func start(t *testing.T, cfg Config) *running {
 	t.Helper()
@@ -47,7 +49,7 @@ func start(t *testing.T, cfg Config) *running {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancelCause(context.Background())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -55,7 +57,7 @@ func start(t *testing.T, cfg Config) *running {
 			t.Error(err)
 		}
 	}()
-	r := &running{Agent: a, t: t, header: http.Header{}, stop: func() { cancel(); <-done }}
+	r := &running{Agent: a, t: t, header: http.Header{}, end: func(cause error) { cancel(cause); <-done }}
 	t.Cleanup(r.stop)
 	select {
 	case <-a.Ready():

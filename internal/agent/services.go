@@ -188,9 +188,13 @@ func tryServices(f files, node string, records map[string]*catalog.Record) error
 
 func applyServices(f files, node string, store *state.Store) error {
 	ctx, listed := context.Background(), make(map[string]bool)
+	var services []*catalog.Service
 	for _, s := range f.services {
 		listed[s.ID] = true
+		services = append(services, s.Service())
 	}
+	store.SetFileServices(services)
+
 	failures := []error{store.Update(ctx, catalog.NodeKey(node), func(e *catalog.Edit) error {
 		e.Record.Checks = slices.DeleteFunc(e.Record.Checks, func(c catalog.Check) bool {
 			return c.FromFile && !slices.ContainsFunc(f.checks, func(kept fileCheck) bool { return kept.ID == c.ID })

@@ -4,6 +4,7 @@ import (
 	"maps"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // MetaExit is the key under which a lease has its Exit. The agent or rollcall run sets it just before the lease
@@ -40,4 +41,18 @@ func (s *Service) WithExit(x Exit) *Service {
 	}
 	marked.Meta[MetaExit] = string(x)
 	return &marked
+}
+
+// RetiredRecord returns the last record of a retired instance on an agent's node. Its lease drains.
+func RetiredRecord(node string, s *Service) *Record {
+	drain := Check{
+		ID: MaintenancePrefix + s.ID, Name: "Service file", Type: "maintenance", Status: Critical,
+		Notes: "The instance was removed from its agent's file",
+	}
+	return &Record{OnNode: node, ByAgent: true, Service: s.WithExit(ExitRetired), Checks: []Check{drain}}
+}
+
+// IsRetired reports whether a lease, which may be nil, has ExitRetired.
+func IsRetired(l *registry.Lease) bool {
+	return l != nil && Exit(l.Spec.MetaValue(MetaExit)) == ExitRetired
 }

@@ -36,5 +36,7 @@ type Snapshot struct {
 	// Records has the services and the node by key. The node's record is always there, and has
 	// the checks that belong to no service.
 	Records map[string]*Record
+	// Retired has, by ID, the services that the agent's files have lost, until the cluster knows that.
+	Retired map[string]*Service
 	Changed <-chan struct{} // is closed when there is a newer snapshot
 }

@@ -86,7 +86,10 @@ func (c *copier) run(ctx context.Context, epoch uint64) error {
 		}
 		snapshot := c.config.Published()
 		c.copyFindings()
-		err := r.update(ctx, snapshot.Records)
+		err := r.follow(ctx, snapshot)
+		if err == nil && len(snapshot.Retired) > 0 {
+			c.config.ForgetRetired(snapshot.Retired)
+		}
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)

@@ -45,6 +45,8 @@ type Config struct {
 	// Published returns the records as the cluster shall have them. A record that has not changed
 	// keeps its pointer.
 	Published func() catalog.Snapshot
+	// ForgetRetired gets a Snapshot.Retired that is not empty, when the cluster has had it.
+	ForgetRetired func(map[string]*catalog.Service)
 	// Findings returns pairs for the meta of the machine lease, where "" removes one. Snapshot.Changed
 	// also announces their changes.
 	Findings func() map[string]string

@@ -41,8 +41,9 @@ type replica struct {
 	epoch    uint64
 	stored   map[string]stored // has every key that the cluster may have
 	refused  map[string]refusal
-	revision uint64 // of the last response
-	failures uint64 // requests that failed
+	marked   map[string]*catalog.Service // the part of Snapshot.Retired that markRetired has sent
+	revision uint64                      // of the last response
+	failures uint64                      // requests that failed
 	// seq begins at the time of day, so that it is higher than that of an earlier process.
 	seq uint64
 }
@@ -69,6 +70,7 @@ type change struct {
 
 func newReplica(config Config, log *logger, epoch uint64) *replica {
 	r := &replica{client: config.Client, log: log, node: config.Node, keepDead: config.KeepDead, epoch: epoch, stored: map[string]stored{}, refused: map[string]refusal{}}
+	r.marked = map[string]*catalog.Service{}
 	r.seq = uint64(max(time.Now().UnixMilli(), 0))
 	for key := range config.Published().Records { // an earlier process may have had the epoch
 		r.stored[key] = stored{}
@@ -123,13 +125,13 @@ func (r *replica) update(ctx context.Context, records map[string]*catalog.Record
 			return err
 		}
 	}
-	// The responses may have shown keys that the agent does not have. And a failed service whose
+	// The responses may have shown keys that the agent does not have. And a failed or renamed service whose
 	// record is refused must not stay as it was.
 	var removals []change
 	for key := range r.stored {
 		_, refused := r.refused[key]
 		record := records[key]
-		if record == nil && !refused || record != nil && record.Service != nil && refused && r.isWithdrawal(change{key, record}) {
+		if record == nil && !refused || record != nil && record.Service != nil && refused && r.mustNotStay(change{key, record}) {
 			removals = append(removals, change{key: key})
 		}
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/sorting"
 )
 
-// The data directory has a file for the definition of each record, and one for the states of all checks.
+// The data directory has a file for the definition of each record, one for the states of all checks, and the roster.
 const (
 	format     = 1
 	recordsDir = "records"

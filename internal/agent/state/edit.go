@@ -210,6 +210,7 @@ func (s *Store) setRecord(key string, r *catalog.Record, restart []string) {
 		s.monitorCheck(key, c, slices.Contains(restart, c.ID))
 	}
 	if r != old {
+		s.dropTakenRetirement(r)
 		s.local.set(key, r)
 		s.publish(key, false)
 	}

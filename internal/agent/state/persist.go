@@ -63,6 +63,7 @@ func (s *Store) save(final bool) (err error) {
 	states := s.collectStates(final)
 	s.mu.Unlock()
 
+	err = s.saveRoster()
 	for key, definition := range definitions {
 		if failure := s.dir.writeRecord(key, definition); failure != nil {
 			err = failure
@@ -100,6 +101,7 @@ func (s *Store) restore() error {
 	if err != nil {
 		return err
 	}
+	s.roster = s.dir.readRoster()
 	states, age := s.dir.readStates()
 	began := time.Now()
 	for _, f := range files {

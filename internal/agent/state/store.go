@@ -61,6 +61,8 @@ type Store struct {
 	saveTimer        *time.Timer
 	saveAt           time.Time // when saveTimer fires; zero if the disk is up to date
 	probes           uint64
+	roster           roster
+	rosterUnsaved    bool
 }
 
 // view is a set of records that hands out snapshots. A record in it is replaced, never changed.
@@ -78,6 +80,11 @@ func (v *view) set(key string, r *catalog.Record) {
 	if v.records[key] = r; r == nil {
 		delete(v.records, key)
 	}
+	v.touch()
+}
+
+// touch announces a newer snapshot.
+func (v *view) touch() {
 	v.changes++
 	v.changed.Broadcast()
 }
@@ -226,7 +233,10 @@ func (s *Store) Snapshot() catalog.Snapshot {
 func (s *Store) Published() catalog.Snapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.published.snapshot()
+
+	snapshot := s.published.snapshot()
+	snapshot.Retired = s.dueRetirements()
+	return snapshot
 }
 
 // FindCheckKey returns the key of the record that has a check, or "".

@@ -1,0 +1,61 @@
+package link
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/rollcall/rollcall/internal/catalog"
+)
+
+// follow makes the cluster agree with a snapshot. A retired instance first gets its last record, so that the update
+// ends a lease with catalog.ExitRetired, even if the instance had none.
+func (r *replica) follow(ctx context.Context, snapshot catalog.Snapshot) error {
+	if err := r.markRetired(ctx, snapshot); err != nil {
+		return err
+	}
+	return r.update(ctx, snapshot.Records)
+}
+
+// markRetired sends the last record of each retired instance. It does so once, because a second time could
+// displace a renamed service.
+func (r *replica) markRetired(ctx context.Context, snapshot catalog.Snapshot) error {
+	maps.DeleteFunc(r.marked, func(id string, service *catalog.Service) bool { return snapshot.Retired[id] != service })
+
+	var ids []string
+	for id := range snapshot.Retired {
+		if r.marked[id] == nil {
+			ids = append(ids, id)
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+
+	if key := catalog.NodeKey(r.node); r.revision == 0 { // the others need it
+		if err := r.send(ctx, []change{{key, snapshot.Records[key]}}); err != nil {
+			return err
+		}
+	}
+
+	for chunk := range slices.Chunk(ids, maxBatchRecords) {
+		var batch []change
+		for _, id := range chunk {
+			batch = append(batch, change{catalog.ServiceKey(r.node, id), catalog.RetiredRecord(r.node, snapshot.Retired[id])})
+		}
+		if err := r.send(ctx, batch); err != nil {
+			return err
+		}
+
+		for _, id := range chunk {
+			r.marked[id] = snapshot.Retired[id]
+		}
+	}
+	return nil
+}
+
+// mustNotStay reports whether the cluster's copy of a service has to go, if the cluster refuses the change to it.
+func (r *replica) mustNotStay(ch change) bool {
+	_, isStored := r.stored[ch.key]
+	return r.isWithdrawal(ch) || isStored && r.marked[ch.record.Service.ID] != nil
+}
