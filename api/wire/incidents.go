@@ -16,7 +16,7 @@ const (
 	IncidentDied      = "died"
 	IncidentCritical  = "critical"   // a health check
 	IncidentCrashLoop = "crash_loop" // an id keeps registering again without having left
-	IncidentMissing   = "missing"    // an Expectation is broken
+	IncidentMissing   = "missing"    // an Expectation is broken, or the last server of a service was stopped
 	IncidentOverflow  = "overflow"   // the limit of open incidents is reached
 )
 
@@ -59,6 +59,8 @@ type Incident struct {
 	Service string  `json:"service,omitempty"` // the subject, or the service that it belongs to
 	Cause   string  `json:"cause"`             // of its beginning; it never changes
 	Summary string  `json:"summary"`           // one sentence: what is wrong, or how it ended
+	// Advice names the commands that end the incident, if its service was stopped on purpose.
+	Advice string `json:"advice,omitempty"`
 
 	// Thing is the subject as PathThings lists it.
 	Thing *ThingRef `json:"thing,omitempty"`

@@ -46,7 +46,7 @@ func TestFailedChecksOfMachines(t *testing.T) {
 		"nor does a drain":                       failed + `drain agent:db1; 1h; news:; paged:; says db1; 2s; paged: machine db1 recovered`,
 		"a drained machine does not fail":        `agent db1; expect machine db1; 1m; drain agent:db1; says db1 disk; 1h; open:; pass agent:db1; 1s; news: agent:db1 critical`,
 		"a new agent has the grace":              `1m; returns db1 disk; 29s; says db1; 1h; news:; open:`,
-		"a declared grace counts":                `agent db1; expect machine db1 grace=2m; 1m; says db1 disk; 119s; news:; 2s; paged: machine db1`,
+		"a declared grace counts":                `agent db1; expect machine db1 grace=2m; 1m; says db1 disk; news: agent:db1 critical; 119s; paged:; 2s; paged: machine db1`,
 		"an expectation ends nothing":            failed + `expect machine db1; 1h; paged:; open: machine db1 critical 0/1`,
 	} {
 		t.Run(name, func(t *testing.T) { run(t, script) })

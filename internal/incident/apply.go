@@ -17,8 +17,9 @@ type transition struct {
 	chargesEnd, chargesCheck bool
 
 	// The rest is set by subject.follow.
-	crashed bool  // see isCrash
-	heardAt int64 // when the lease was last known to live
+	crashed   bool  // see isCrash
+	stopsLast bool  // see stopsLastServer
+	heardAt   int64 // when the lease was last known to live
 }
 
 func (t *transition) wasHealthy() bool { return t.before.State == Healthy }
@@ -31,6 +32,7 @@ func (t *transition) arrives() bool { return t.isHealthy() && !t.wasHealthy() }
 // Apply takes a change that happens at the engine's time.
 func (e *Engine) Apply(c *Change) {
 	e.locateChange(c)
+	e.noteAgentStop(c)
 	cause := e.causeOf(c)
 
 	own := e.subjects[key{c.NS, wire.SubjectInstance, c.ID}]
@@ -134,10 +136,7 @@ func (s *subject) follow(t *transition) {
 	failedAt := s.steadiness.follow(s, t)
 	s.deploys.follow(s, t)
 
-	// Only the new count shows that a clean stop has taken the last instance.
-	if t.cause == "" && s.abortsRepair(c) {
-		t.cause = wire.IncidentMissing
-	}
+	t.stopsLast = s.stopsLastServer(t)
 	if s.chargesHost(c.ID) {
 		s.engine.chargeHost(t)
 	}
@@ -151,6 +150,9 @@ func (s *subject) follow(t *transition) {
 
 	if t.cause != "" && t.chargesEnd && s.engine.started {
 		s.failByEnd(t, had)
+	}
+	if t.stopsLast {
+		s.noteStop(t)
 	}
 	s.followCheck(t, had)
 	s.followAbsence(t)

@@ -26,6 +26,7 @@ type usage struct {
 	minor int // those of locks, and of subjects that have a healthy instance
 	locks int
 	hosts int // warnings about per-request locks
+	stops int // services whose last server was stopped; they are among the others only after a failure
 }
 
 func (u usage) plus(v usage, times int) usage {
@@ -34,6 +35,7 @@ func (u usage) plus(v usage, times int) usage {
 		minor: u.minor + times*v.minor,
 		locks: u.locks + times*v.locks,
 		hosts: u.hosts + times*v.hosts,
+		stops: u.stops + times*v.stops,
 	}
 }
 
@@ -63,8 +65,11 @@ func (s *subject) usage() usage {
 // account brings the counts up to date with the record of a subject.
 func (c *capacity) account(s *subject) {
 	var now usage
-	if s.record != nil {
+	if s.record != nil && (!s.isStopped() || s.record.warning.hasFailures()) {
 		now = s.usage()
+	}
+	if s.isStopped() {
+		now.stops = 1
 	}
 	if now == s.counted {
 		return
@@ -75,7 +80,7 @@ func (c *capacity) account(s *subject) {
 	c.total = c.total.plus(change, 1)
 
 	c.byNS[s.ns] = c.byNS[s.ns].plus(change, 1)
-	if c.byNS[s.ns].all == 0 {
+	if c.byNS[s.ns] == (usage{}) {
 		delete(c.byNS, s.ns)
 	}
 }
@@ -100,6 +105,15 @@ func (c *capacity) admits(s *subject, end End) bool {
 		return all < 2*c.cfg.MaxOpen
 	}
 	return all < c.cfg.MaxOpen
+}
+
+// admitsStop reports whether another service of a namespace may stay expected after the stop of its last server.
+func (c *capacity) admitsStop(ns string) bool {
+	own := c.byNS[ns].stops
+	if own < ReservedOpen {
+		return c.total.stops < 2*c.cfg.MaxOpen
+	}
+	return own < c.cfg.MaxOpenPer && c.total.stops < c.cfg.MaxOpen
 }
 
 // isExhausted reports whether even the reserve is used up.

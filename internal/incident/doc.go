@@ -5,7 +5,7 @@
 // Each rule has one file, with its own constants:
 //
 //  1. failure.go: what counts as a failure
-//  2. steadiness.go: how many instances a subject needs, and when it is steady
+//  2. steadiness.go and stop.go: how many instances a subject needs, and when it is steady
 //  3. outage.go: when an outage begins, and when it pages
 //  4. recovery.go: when an outage ends, and how each page delays that
 //  5. warning.go: when a warning ends
@@ -13,7 +13,7 @@
 //  7. servers.go: servers and batch work
 //
 // policy.go says how services, locks, machines, jobs, devices and nodes differ under these rules. The special cases
-// of the manual are in start.go (failed starts), finish.go (containers), reboot.go, reprieve.go (a run missed during a
+// of the manual are in start.go (failed starts), finish.go (successes and retirements), reboot.go, reprieve.go (a run missed during a
 // silence), requests.go (per-request locks), nodes.go, finding.go and mail.go.
 //
 // # The way of a change

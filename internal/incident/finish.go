@@ -7,13 +7,19 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 )
 
-// This file has the rules for containers and commands that run to completion. They have an address like any server, so only
-// Details.Exit tells their success from a stop.
+// This file has the rules for servers that are not meant to return: they have run to completion, or were removed from
+// their agent's file. Only Details.Exit tells that from a stop.
 
-// succeeds reports whether the change is the end of a container that has done its work.
+// succeeds reports whether the change is the end of a server that has done its work.
 func (c *Change) succeeds() bool { return c.End == Left && c.Details.Exit.IsSuccess() }
 
-// noteRun lets a successful run make up for the failure of its own id. The subject then wants one instance
+// retires reports whether the change is the end of an instance that was removed from its agent's file.
+func (c *Change) retires() bool { return c.End == Left && c.Details.Exit == catalog.ExitRetired }
+
+// completes reports whether the service needs the instance of a change no longer.
+func (c *Change) completes() bool { return c.succeeds() || c.retires() }
+
+// noteRun lets a success or a retirement make up for the failure of its own id. The subject then wants one instance
 // less, until that id runs again. For example, if a and b have failed and a succeeds, the incident ends when b
 // succeeds too, or is back.
 func (l *failureList) noteRun(c *Change, after *Lease, now wire.Time) {
@@ -23,7 +29,7 @@ func (l *failureList) noteRun(c *Change, after *Lease, now wire.Time) {
 	}
 
 	switch {
-	case c.succeeds():
+	case c.completes():
 		f.Finished = true
 		f.BackAt = cmp.Or(f.BackAt, now)
 		l.replace(f)
@@ -48,6 +54,9 @@ func (l *failureList) countFinished() (n int) {
 func (s *subject) hasMadeUpForFailures(c *Change, finished int) bool {
 	if s.minimum() > 0 {
 		return false
+	}
+	if !s.record.warning.hasFailures() { // its last server was stopped
+		return c.completes()
 	}
 
 	byThemselves := finished > 0 && s.record.failures.areAllHealthy()

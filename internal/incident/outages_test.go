@@ -42,18 +42,18 @@ func TestOutages(t *testing.T) {
 			server web-2; 2s; leave web-2; 20s; news: web-1 died; paged:; 1h; open: service web died 0/1`,
 		"nor does one under the same id": `
 			server web-1; 1m; fail web-1; 1m; server web-1; 2s; news: web-1 died, web-1 back; paged: service web
-			leave web-1; 1s; news: web-1 missing; 1h; paged:; open: service web died 0/1`,
+			leave web-1; 29s; news:; 2s; news: service web died; 1h; paged:; open: service web died 0/1`,
 		"nor a worker that is drained":                 `up web-1; 1m; fail web-1; 1m; up web-2; 2s; drain web-2; leave web-2; 1h; open: service web died 0/1`,
-		"nor a lone server":                            `server app; 1m; fail app; 1m; paged: instance app; server app; 2s; paged: instance app recovered; leave app; 31s; paged: instance app`,
 		"nor a run beside a failed check":              `up web-1; 1m; critical web-1; 5s; up web-2; 2s; leave web-2; 31s; paged: service web`,
-		"a later stop is a clean one":                  `server web-1; 1m; fail web-1; 1m; server web-1; 32s; leave web-1; 1h; open:`,
+		"a later stop is another incident":             `server web-1; 1m; fail web-1; 1m; server web-1; 32s; leave web-1; 1h; open: service web missing 0/1`,
 		"a batch run ends beside one that is starting": `up etl-1; 1m; fail etl-1; 1m; up etl-2; starting etl-3; 5s; leave etl-2; 2s; leave etl-3; 1m; open:`,
 		"a batch run in a service ends":                `up etl-1; 1m; fail etl-1; 1m; up etl-2; 2s; leave etl-2; 2s; ended: service etl finished after 1m2s`,
 
-		"a declared grace covers a check": `
-			up web-1; expect service web min=1 grace=2m; 1m;` + strings.Repeat("critical web-1; 3s; pass web-1; 3s; ", 4) + `news:; open:
-			critical web-1; 119s; news:; paged:; 2s; news: web-1 critical; paged: service web`,
-		"also without a minimum":                 `up web-1; expect service web grace=2m; 1m; critical web-1; 119s; news:; 2s; news: web-1 critical; paged: service web`,
+		"a check warns at once, whatever the grace": `
+			up web-1; expect service web min=1 grace=2m; 1m; critical web-1; news: web-1 critical; 119s; paged:; 2s; paged: service web`,
+		"also if it is down for 100 of every 140 s": `up web-1; expect service web min=1 grace=2m; 1m;` +
+			rounds(2, "critical web-1; news: web-1 critical; 100s; pass web-1; 40s; news: web-1 back, service web recovered") + `paged:`,
+		"also without a minimum":                 `up web-1; expect service web grace=2m; 1m; critical web-1; news: web-1 critical; 119s; paged:; 2s; paged: service web`,
 		"a death does not begin the grace again": `up web-1; expect service web grace=2m; 1m; critical web-1; 110s; fail web-1; 9s; paged:; 2s; paged: service web`,
 		"a spare in a crash loop prolongs no outage": `
 			up web-1 web-2 web-3; expect service web min=2; 1m; fail web-1 web-2 web-3; 1m; paged: service web

@@ -111,5 +111,8 @@ func (in *Incident) HasMembers() bool {
 
 // canHaveOutage reports whether the subject has an outage once it has been short for the grace period.
 func (in *Incident) canHaveOutage() bool {
+	if in.stoppedWithAgent() {
+		return false
+	}
 	return in.Declared || !policyOf(in.Subject.Kind).needsDeclaration
 }

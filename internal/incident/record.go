@@ -30,7 +30,9 @@ type contents struct {
 	outage   outage
 	news     news
 	requests requests
+	stop     *stop // nil unless the last server was stopped
 
+	adoptedID  uint64 // see Incident.AdoptedID
 	counts     counts
 	registered bool // only registered instances count towards the minimum, and no jobs
 	lacks      *Lacks
@@ -259,17 +261,4 @@ func (p *pastIncident) mattersUntil() int64 {
 // lists reports whether an id has failed in the previous incident.
 func (p *pastIncident) lists(id string) bool {
 	return slices.ContainsFunc(p.failures, func(f Failure) bool { return f.ID == id })
-}
-
-// repairedAt returns when the last failed id of the previous incident returned. It returns 0 unless that incident
-// lists the given id, and has ended with a recovery.
-func (p *pastIncident) repairedAt(id string) (at int64) {
-	if !p.warning.wasRepaired() || !p.lists(id) {
-		return 0
-	}
-
-	for i := range p.failures {
-		at = max(at, p.failures[i].HealthySince)
-	}
-	return at
 }

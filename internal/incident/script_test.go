@@ -29,6 +29,8 @@ const (
 //	up web-1 web-2            register, in the service before the dash; also starting (critical), server (with a port), device and on MACHINE
 //	broken web-3              a server fails before it was healthy; booting registers one that is critical
 //	agent db1                 start the agent of a machine
+//	serves db1 web-1          it registers a server
+//	keep web-1                a kept drain
 //	says db1 disk pg-1        its meta has a failed check, or certificates; returns registers it with that meta
 //	kill web-1                see World.Act and exits for more verbs
 //	expect service web min=3  also tolerate= and grace=; withdraw service web
@@ -90,6 +92,12 @@ func (p *player) play(step string) {
 		for _, id := range args[1:] {
 			p.Register(id, p.ChildOf(args[0], serviceOf(id)))
 		}
+	case "serves":
+		for _, id := range args[1:] {
+			spec := p.ChildOf(args[0], serviceOf(id))
+			spec.Port = 80
+			p.Register(id, spec)
+		}
 	default:
 		for _, id := range args {
 			p.playVerb(verb, id)
@@ -119,7 +127,10 @@ func (p *player) playVerb(verb, id string) {
 		spec.Owner = "ann"
 	case "agent":
 		id, spec.Service = catalog.MachineID(id), catalog.AgentService
-	case "finish", "finish-rm", "recycle":
+	case "keep":
+		p.MustApply(ledger.KeepDrain(ns, id, &wire.Drain{ID: id}))
+		return
+	case "finish", "finish-rm", "recycle", "retire":
 		p.playExit(exits[verb], id)
 		return
 	default:
@@ -218,7 +229,7 @@ func (p *player) observeOutages(incidents []*incident.Incident) (list []string) 
 // run plays a script in all the ways that must make no difference.
 func run(t *testing.T, script string) {
 	ways := []string{"steady", "failovers", "late", "lossy"}
-	if !slices.ContainsFunc([]string{"expect", "silence", "dismiss"}, func(verb string) bool { return strings.Contains(script, verb) }) {
+	if !slices.ContainsFunc([]string{"expect", "silence", "dismiss", "keep"}, func(verb string) bool { return strings.Contains(script, verb) }) {
 		ways = append(ways, "before the first step") // readers then get only incidents, and nothing that people declare
 	}
 

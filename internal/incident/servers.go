@@ -5,9 +5,8 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 )
 
-// Rule 7: if the last server fails, only a healthy server can end the outage. An instance without an address is batch
-// work. Unless it has a minimum, batch work also recovers by running again and exiting cleanly, which interrupts a
-// crash loop.
+// Rule 7: an instance without an address is batch work, and never stands in for a server. Unless it has a minimum, it
+// also recovers by running again and exiting cleanly, which interrupts a crash loop.
 //
 // The rest of the rule needs no code here. Until its next run, failed batch work is short like any service, so rule 3
 // pages after the grace period. A job has none (jobPolicy), so its failure pages at once.
@@ -20,9 +19,13 @@ func (l *Lease) isServer() bool {
 	return !l.isDevice() && l.Service != catalog.AgentService
 }
 
-// hasLostServer reports whether a server of the service has failed during its incident.
+// hasLostServer reports whether a server of the service has failed during its incident, or the last one was stopped.
 func (s *subject) hasLostServer() bool {
-	return s.record != nil && s.record.warning.hasLostServer() && s.policy().hasServers
+	r := s.record
+	if r == nil || !s.policy().hasServers {
+		return false
+	}
+	return r.warning.hasLostServer() || r.stop != nil
 }
 
 // lacksServer reports whether the service has lost a server, and has none. Its other instances do not count then.
@@ -54,15 +57,19 @@ func (s *subject) completesBatch(c *Change) bool {
 	if s.minimum() > 0 || c.End != Left {
 		return false
 	}
-	return s.endsWork(c) || c.succeeds() && s.count() == 0
+	return s.endsWork(c) || c.completes() && s.count() == 0
 }
 
 // outcomeOfWork returns the outcome if a change shows that the subject has done its work, and needs no instance any
 // more. Otherwise it returns "". finished is the number of failed containers that have succeeded since.
 func (s *subject) outcomeOfWork(c *Change, after *Lease, finished int) string {
 	switch {
+	case s.hasMadeUpForFailures(c, finished) && c.retires():
+		return wire.OutcomeRetired
 	case s.hasMadeUpForFailures(c, finished):
 		return wire.OutcomeFinished
+	case s.isStopped() && !s.record.warning.hasFailures(): // no batch run does the work of a server
+		return ""
 	case !s.hasRunAgain(c, after):
 		return ""
 	case c.Before.Pinged:
@@ -102,32 +109,4 @@ func (s *subject) hasRunAgain(c *Change, after *Lease) bool {
 	// Among several instances, an older one is only a replica of the failed run.
 	isLaterRun := s.wanted() == 1 || s.count() == 0 && c.Before.GrantedAt >= r.lastFailure()
 	return isLaterRun && !s.checks.anyFailedInIncident(s)
-}
-
-// abortsRepair reports whether a change stops the last instance of a subject before its return has made it steady.
-// That is a failure, even if the stop is clean.
-func (s *subject) abortsRepair(c *Change) bool {
-	if c.End != Left || c.Details.Exit != "" {
-		return false
-	}
-	if s.count()+s.minimum() > 0 || s.endsWork(c) {
-		return false
-	}
-
-	returnedAt := s.returnedAt(c.ID)
-	return returnedAt != 0 && s.now() < returnedAt+minUptimeMS+s.steadyMS()
-}
-
-// returnedAt returns when a failed id returned during the open outage, or else when the previous incident was
-// repaired. It returns 0 if the id was part of neither.
-func (s *subject) returnedAt(id string) int64 {
-	if s.record == nil {
-		return s.previous.repairedAt(id)
-	}
-
-	f, listed := s.record.failures.find(id)
-	if !listed || f.BackAt == 0 || !s.record.outage.isOpen() {
-		return 0
-	}
-	return f.HealthySince
 }

@@ -2,8 +2,9 @@ package incident
 
 import "hash/maphash"
 
-// Rule 2: a service needs its declared minimum, or else one instance after a failure. It is steady when it has had
-// that many for steadyMS. In hindsight, a failed instance counts as unhealthy for the steadyMS before its failure.
+// Rule 2: a service needs its declared minimum, or else one instance after a failure or a stop; see stop.go. It is
+// steady when it has had that many for steadyMS. In hindsight, a failed instance counts as unhealthy for the steadyMS
+// before its failure.
 // A service is also steady after quietMS in which nothing failed and each shortage was brief.
 
 const (
@@ -53,7 +54,12 @@ func (s *subject) required() int {
 	}
 
 	r := s.record
-	if r == nil || !r.warning.hasFailures() || r.warning.isFinishing() {
+	switch {
+	case r == nil || r.warning.isFinishing():
+		return 0
+	case s.requiresServer():
+		return 1
+	case !r.warning.hasFailures():
 		return 0
 	}
 

@@ -36,7 +36,8 @@ func TestSteadyInstances(t *testing.T) {
 			`paged: service web; 5m; paged: service web recovered; 10m; open:`,
 		"a long pause between short runs": `up web-1; 1m; fail web-1; 40s; paged: service web;` + rounds(10, "up web-1; 3s; fail web-1; 40s") + `paged:`,
 		"a check passes briefly within each grace": `up web-1; expect service web grace=2m; 5m;` + rounds(2, "critical web-1; 98s; pass web-1; 2s") +
-			`news:; critical web-1; news: web-1 critical; paged: service web;` + rounds(9, "98s; pass web-1; 2s; critical web-1") + `paged:
+			`news: web-1 critical, web-1 back, service web recovered, web-1 critical, web-1 back, service web recovered; paged:
+			critical web-1; news: web-1 critical; paged: service web;` + rounds(9, "98s; pass web-1; 2s; critical web-1") + `paged:
 			pass web-1; 29s; paged:; 2s; paged: service web recovered`,
 		"a drain before each crash hands nothing over": `up web-1; 1m;` + rounds(9, "drain web-1; 1s; fail web-1; 1s; up web-1; 4s") + `paged: service web`,
 		"a silence covers a crash loop":                `up web-1; 1m; silence id web-1 10m;` + rounds(100, "kill web-1; 1s; up web-1; 4s") + `paged:;` + rounds(21, "kill web-1; 1s; up web-1; 4s") + `paged: service web`,
@@ -61,8 +62,8 @@ func TestSteadyInstances(t *testing.T) {
 			`paged: service web, service web recovered, service web; news: web-1 died, web-1 back, service web recovered, web-1 died, web-1 back
 			leave web-1; 29s; news:; 2s; news: service web died; 1h; paged:; open: service web died 0/1`,
 		"but a service may be scaled down after that wait": `server web-1 web-2; 1m;` + rounds(2, "fail web-1 web-2; 1m; server web-1 web-2; 1m") + `leave web-2; 5m; open:`,
-		"a stop right after the return is a failure": `server web-1; 1m; fail web-1; 1m; server web-1; 1m; fail web-1; 1m; server web-1; 5s; leave web-1; 1h
-			open: service web died 0/1 flapping`,
+		"a stop right after the return ends no outage": `server web-1; 1m; fail web-1; 1m; server web-1; 1m; fail web-1; 1m; server web-1; 5s; leave web-1; 1h
+			open: service web died 0/1; paged: service web, service web recovered, service web`,
 
 		"the first outage of a lone id ends at once, and the next after a minute": `
 			up app; 1m; fail app; 1m; paged: instance app; up app; 2s; paged: instance app recovered; news: app died, app back, instance app recovered
@@ -167,9 +168,11 @@ func TestDeviceThatKeepsCrashingPages(t *testing.T) {
 func TestStories(t *testing.T) {
 	const three = "server web-1 web-2 web-3; expect service web min=3 grace=2m; 5m; "
 	for name, script := range map[string]string{
-		"single failed probes":            three + rounds(3, "critical web-%[1]d; 10s; pass web-%[1]d; 1m") + `1h; news:; paged:`,
-		"old instances exit as failed":    three + rounds(2, rounds(3, "fail web-%[1]d; 5s; server web-%[1]d; 5s")+"1m") + `1h; paged:; open:`,
-		"rare blips":                      `server web-1; expect service web grace=5m; 10m;` + rounds(5, "critical web-1; 3s; pass web-1; 4m") + `news:; paged:`,
+		"single failed probes": three + rounds(3, "critical web-%[1]d; 10s; pass web-%[1]d; 1m") + `1h; paged:; news: ` +
+			"web-1 critical, web-1 back, service web recovered, web-2 critical, web-2 back, service web recovered, web-3 critical, web-3 back, service web recovered",
+		"old instances exit as failed": three + rounds(2, rounds(3, "fail web-%[1]d; 5s; server web-%[1]d; 5s")+"1m") + `1h; paged:; open:`,
+		"rare blips": `server web-1; expect service web grace=5m; 10m;` + rounds(5, "critical web-1; 3s; pass web-1; 4m") + `paged:; news: ` +
+			"web-1 critical, web-1 back, service web recovered, web-1 critical, web-1 back, service web recovered, web-1 critical",
 		"a registration as the heartbeat": `unrenewed;` + rounds(60, "up web-1; 3s") + `news: web-1 crash_loop; paged:`,
 		"a death after the repair": `server web-1; 1m;` + rounds(2, "fail web-1; 1m; server web-1; 1m") +
 			`3m; paged: service web, service web recovered, service web, service web recovered; fail web-1; 31s; paged: service web`,

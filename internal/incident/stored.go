@@ -84,6 +84,8 @@ func (r *record) stored() *Incident {
 		Worsened: r.news.worsened,
 		Settled:  r.news.settled,
 
+		Stop:       r.stop,
+		AdoptedID:  r.adoptedID,
 		Lacks:      r.lacks.clone(),
 		ServiceLog: valueOf(r.serviceLog),
 		Comeback:   r.comeback,
@@ -159,7 +161,9 @@ func recordOf(in *Incident) *record {
 			unlistedUnsilenced: m.Loud,
 		},
 		requests: in.requests(),
+		stop:     in.Stop,
 
+		adoptedID:  in.AdoptedID,
 		counts:     counts{healthy: in.Healthy, wanted: in.Wanted, declared: in.Declared},
 		registered: m.Registered,
 		lacks:      new(in.Lacks.clone()),

@@ -63,7 +63,7 @@ func (w *warning) state(s *subject) warningState {
 	switch {
 	case s.record.isOverflow():
 		return warningOverflow
-	case !w.hasFailures() && s.minimum() == 0:
+	case !w.hasFailures() && s.minimum() == 0 && !s.isStopped():
 		return warningUnfounded
 	case w.isFinishing():
 		return warningFinishing
@@ -118,6 +118,9 @@ func (w *warning) lastFailedAt() int64 { return w.failedAt }
 
 func (w *warning) isFinishing() bool { return w.ending != "" }
 
+// resume takes back an ending.
+func (w *warning) resume() { w.ending = "" }
+
 // isStillWrong reports whether the subject is in the trouble that the warning is about.
 func (w *warning) isStillWrong(s *subject) bool {
 	return s.record.isOverflow() || !s.hasEnough() && !w.isFinishing()
@@ -157,7 +160,7 @@ func (w *warning) add(s *subject, l *loss) (isNews bool) {
 	}
 	w.failedAt = s.now()
 	w.ttlMS = max(w.ttlMS, l.ttlMS)
-	w.ending = ""
+	w.resume()
 	w.start.noteFailure(l)
 	return isNews
 }
@@ -186,12 +189,12 @@ func (w *warning) followReturn(s *subject, c *Change, after *Lease) {
 	w.start.follow(s, c, after)
 
 	failures.noteRun(c, after, s.wallNow())
-	if w.finished > 0 || c.succeeds() {
+	if w.finished > 0 || c.completes() {
 		w.finished = failures.countFinished()
 	}
 
 	if s.hasEnough() {
-		w.ending = ""
+		w.resume()
 	} else if outcome := s.outcomeOfWork(c, after, w.finished); outcome != "" {
 		w.ending = outcome
 	}
@@ -297,9 +300,6 @@ func (p *pastIncident) nextWarning(now int64) warning {
 	return warning{failedAt: p.endedAt, series: p.warning.series.continued(now - p.endedAt)}
 }
 
-// wasRepaired reports whether a warning has ended with the recovery from a failure.
-func (w *warning) wasRepaired() bool { return w.had.isKnown() }
-
 // size is how many healthy instances a subject had before its failures.
 type size struct {
 	instances int   // the highest count at the last sign of life of any failed instance
@@ -348,7 +348,7 @@ func (d *deploys) follow(s *subject, t *transition) {
 
 // isCleanStop reports whether an instance was stopped. The end of a container's work is no stop.
 func isCleanStop(s *subject, t *transition) bool {
-	if t.after.State != Absent || t.change.Details.Exit != "" {
+	if t.after.State != Absent || t.change.Details.Exit != "" && !t.change.retires() {
 		return false
 	}
 	return t.before.State != Critical && !s.listsCritical(t.change.ID)

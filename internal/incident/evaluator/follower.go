@@ -39,27 +39,35 @@ type follower struct {
 	declared func() *ledger.Snapshot
 	keep     func(incident.Result) error
 
-	engine   *incident.Engine
-	silences calendar.Calendar // empty until started
-	started  bool              // the engine has had its replay
-	mark     registry.CensusMark
-	revision uint64    // of the last event that the engine has got
-	wall     wire.Time // at the engine's time
-	applied  *ledger.Snapshot
-	batch    []registry.KeptEvent
-	agents   agents
-	startups startups
+	engine     *incident.Engine
+	silences   calendar.Calendar // empty until started
+	started    bool              // the engine has had its replay
+	mark       registry.CensusMark
+	revision   uint64    // of the last event that the engine has got
+	stopsAfter uint64    // see ledger.Cursor
+	wall       wire.Time // at the engine's time
+	applied    *ledger.Snapshot
+	batch      []registry.KeptEvent
+	agents     agents
+	startups   startups
 }
 
 // cursor returns the position of the engine after a step.
 func (f *follower) cursor(r incident.Result) ledger.Cursor {
-	return ledger.Cursor{Progress: r.Progress, Revision: f.revision, Now: f.engine.Now()}
+	return ledger.Cursor{Progress: r.Progress, Revision: f.revision, Now: f.engine.Now(), StopsAfter: f.stopsAfter}
 }
 
 // rebuild makes a new engine from stored records and from all that the replica still knows of the
 // past. It evaluates what came after the cursor, and calls started just before.
 func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started func()) error {
-	f.engine, f.applied = incident.New(incident.Config{Grace: incident.DefaultGrace, Members: f.membersOf, NextRun: f.nextRun, IsDevice: f.isDevice}), new(ledger.Snapshot)
+	f.engine = incident.New(incident.Config{
+		Grace:         incident.DefaultGrace,
+		Members:       f.membersOf,
+		NextRun:       f.nextRun,
+		IsDevice:      f.isDevice,
+		ExpectsReturn: f.expectsReturn,
+	})
+	f.applied = new(ledger.Snapshot)
 	for _, in := range slices.Concat(stored.Ended, stored.Records) {
 		f.engine.Restore(in)
 	}
@@ -69,6 +77,7 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 	f.engine.Advance(0, wire.Time(offset), 0)
 	f.declare(stored, wire.Time(census.Wall), func(string, string) incident.State { return incident.Absent })
 	f.mark, f.revision = census.Mark, from.Revision
+	f.stopsAfter = cmp.Or(from.StopsAfter, lastRevision(census))
 	f.started, f.silences = false, calendar.Calendar{}
 	start := func() {
 		f.started = true
@@ -264,6 +273,15 @@ func (f *follower) isDevice(ns, id string) (owned bool) {
 		owned = owner.IsDevice
 	})
 	return owned
+}
+
+// expectsReturn implements incident.Config.ExpectsReturn. A kept drain says that the server is out on purpose.
+func (f *follower) expectsReturn(c *incident.Change) bool {
+	var drained bool
+	f.view(func(r *registry.Replica, _ time.Duration) {
+		drained = r.KeepsDrain(c.NS, c.ID) || r.KeepsDrain(c.NS, c.Details.Parent)
+	})
+	return !drained && f.revision >= f.stopsAfter
 }
 
 // membersOf implements incident.Config.Members.

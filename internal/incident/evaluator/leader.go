@@ -232,6 +232,7 @@ func (l *Leader) commitStep(ctx context.Context, result incident.Result) error {
 	last, next := l.stored.Cursor, l.follower.cursor(result)
 	lags := next.Revision > last.Revision && (next.Now-last.Now >= cursorLagMS || next.Revision-last.Revision >= cursorLagRevisions)
 	lags = lags || l.follower.silences.SwitchedAt()-last.Now >= cursorLagMS // or else a quiet cluster would replay months of windows
+	lags = lags || next.StopsAfter != last.StopsAfter
 	if l.stored.Replicated && next.Step == last.Step && !lags {
 		return nil
 	}

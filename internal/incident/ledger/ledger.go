@@ -31,6 +31,9 @@ type Cursor struct {
 	incident.Progress
 	Revision uint64 `json:"revision"`
 	Now      int64  `json:"now"` // cluster time
+	// StopsAfter is the revision after which a service stays expected when its last server is stopped. A cursor of
+	// format 6 has none, so that the services which were stopped before the upgrade stay quiet.
+	StopsAfter uint64 `json:"stops_after,omitempty"`
 }
 
 type record = registry.IncidentRecord

@@ -1,0 +1,131 @@
+package incident
+
+import (
+	"cmp"
+	"strconv"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/lib/words"
+)
+
+// Rule 2 also says that a service stays expected once it has had a healthy server. Only the clean stop of the last
+// one needs code, because any other end is a failure:
+//
+//	0:00  the last server is stopped, and a hidden record begins
+//	0:30  no server has started, so the stop is listed, and the outage pages
+//
+// That record is all that the cluster remembers of the service. So its dismissal retires the service.
+
+// stop is the clean stop of a service's last server. Records share it, so it is replaced and never changed.
+type stop struct {
+	Server Failure `json:"server"` // as the incident lists it after the grace period
+	At     int64   `json:"at"`     // by the engine's clock
+	// WithAgent says that the server's agent has stopped cleanly too, as in a reboot. That is only a warning.
+	WithAgent bool `json:"with_agent,omitempty"`
+}
+
+// mayLoseLastServer reports whether a change of one of its leases can leave the service without a server.
+func (s *subject) mayLoseLastServer(before, after *Lease) bool {
+	if !before.isServer() || after.isServer() && after.Service == before.Service {
+		return false
+	}
+	return s == nil || s.members.servers.now <= 1 // a service whose servers are all drained has no subject
+}
+
+// stopsLastServer reports whether a transition is such a stop. Call it after the counts have changed.
+func (s *subject) stopsLastServer(t *transition) bool {
+	if !s.policy().hasServers || s.hasServer() || !s.mayLoseLastServer(&t.before, &t.after) {
+		return false
+	}
+	if t.cause != "" || t.before.State == Critical || !t.chargesEnd { // these are failures, or charged to the id
+		return false
+	}
+	if t.change.completes() || s.scalesToZero() {
+		return false
+	}
+
+	expectsReturn := s.engine.cfg.ExpectsReturn
+	return s.engine.started && expectsReturn != nil && expectsReturn(&t.change)
+}
+
+// scalesToZero reports whether the service is declared with a minimum of 0.
+func (s *subject) scalesToZero() bool { return s.isExpected() && s.minimum() == 0 }
+
+// noteStop makes the service wait for a server.
+func (s *subject) noteStop(t *transition) {
+	e, c := s.engine, &t.change
+	if s.record == nil {
+		if !s.isExpected() && !e.capacity.admitsStop(s.ns) {
+			return
+		}
+		s.openHidden(wire.IncidentMissing)
+	}
+
+	server := e.failureOf(c.ID, wire.IncidentMissing, t.before, &c.Details)
+	server.Text = describeStop(&server, &c.Details)
+	s.record.stop = &stop{Server: server, At: s.now()}
+	s.record.warning.resume()
+	e.capacity.account(s)
+}
+
+// noteAgentStop remembers the clean stop of an agent.
+func (e *Engine) noteAgentStop(c *Change) {
+	if c.End == Left && machineOf(c.ID) != "" {
+		e.agentsStopped.put(c.NS, c.ID, e.now, e.now)
+	}
+}
+
+// followAgentStop finds out whether the agent of the last server has stopped with it, or within the grace period.
+func (s *subject) followAgentStop() {
+	r := s.record
+	if r.stop == nil || r.stop.WithAgent || !r.isOnlyShortage() {
+		return
+	}
+
+	agent := catalog.MachineID(r.stop.Server.Machine)
+	if s.engine.agentsStopped.get(s.ns, agent) >= r.stop.At {
+		withAgent := *r.stop
+		withAgent.WithAgent = true
+		r.stop = &withAgent
+	}
+}
+
+// isStopped reports whether the service is expected only because its last server was stopped.
+func (s *subject) isStopped() bool { return s.record != nil && s.record.stop != nil && !s.isExpected() }
+
+// requiresServer reports whether a stopped service heads for an outage, or has one.
+func (s *subject) requiresServer() bool {
+	return s.isStopped() && (s.record.hidden || !s.record.stop.WithAgent)
+}
+
+// listStop lists the last server of a stopped service, whose grace period is over.
+func (s *subject) listStop() {
+	l := loss{Failure: s.record.stop.Server}
+	if s.record.stop.WithAgent {
+		l.Text += ", with its agent"
+	}
+	s.list(&l)
+}
+
+func describeStop(f *Failure, d *Details) string {
+	return f.describeWho(d) + " was stopped at " + formatTime(f.At)
+}
+
+// IsStopped reports whether nothing has failed in the incident, and a stop has left an undeclared service without a server.
+func (in *Incident) IsStopped() bool { return in.Stop != nil && !in.Declared && in.Memo.Count == 0 }
+
+// stoppedWithAgent reports whether the incident is only a warning, because the last server has left with its agent.
+func (in *Incident) stoppedWithAgent() bool { return in.IsStopped() && in.Stop.WithAgent }
+
+// Advice names the two commands that end the incident of a service which was stopped on purpose. It is "" for any other.
+func (in *Incident) Advice() string {
+	if !in.IsStopped() || !in.IsOpen() || in.Healthy > 0 {
+		return ""
+	}
+
+	id := strconv.FormatUint(cmp.Or(in.AdoptedID, in.ID), 10)
+	retire := words.Command("incidents dismiss", in.NS, id)
+	scale := words.Command("expect service", in.NS, in.Subject.Name, "--min", "0")
+	return "If it was stopped for good, retire it (" + retire + "). If it scales to zero, say so (" + scale + ")."
+}
