@@ -59,6 +59,8 @@ type Deadlines struct {
 	present LeaseTime // time of the Apply that is running
 	faults  Faults
 
+	takeovers takeovers
+
 	lastEntry LeaseTime // when the entry that set the cluster time was applied
 	busyUntil LeaseTime // a check is scheduled shortly before this time, so Replica.Rest returns false until then
 }
@@ -69,7 +71,7 @@ type leaseOf func(slot uint32) (epoch, seq uint64, ttl uint32)
 func newDeadlines(node string, leases leaseOf, g *guard) *Deadlines {
 	return &Deadlines{
 		node: node, wheel: wheel.New(0), leases: leases, role: judgeRole{since: longAgo}, pauses: newPauses(), guard: g,
-		pings: newPingDeadlines(), locks: wheel.New(0), crowd: newCrowd(),
+		pings: newPingDeadlines(), locks: wheel.New(0), crowd: newCrowd(), takeovers: newTakeovers(),
 	}
 }
 

@@ -148,6 +148,7 @@ func (s *State) grantLease(c *Grant, checkQuota bool) Result {
 
 // takeOver ends the live lease of the id and grants a new one, in one event.
 func (s *State) takeOver(c *Grant, old uint32) Result {
+	s.timer.noteTakeover(old, c.Continues)
 	s.core.NextRevision()
 	before, ended := s.endLease(old, ending{cause: CauseReplaced, keepsMail: s.leases.At(old).Ties().Owner == c.Spec.Owner})
 	epoch := s.core.Revision
@@ -373,7 +374,7 @@ func (c *Patch) apply(s *State) Result {
 func (c *Patch) applyToLease(s *State) Result {
 	slot, alive := s.leases.FindID(c.NS, c.ID)
 	if !alive || s.leases.At(slot).Epoch != c.Epoch {
-		return s.deadEpochResult(c.NS, c.ID, c.Epoch)
+		return s.refuseHolder(c.NS, c.ID, c.Epoch)
 	}
 	before := s.leaseCopy(slot)
 	resolved := *c

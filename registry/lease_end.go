@@ -147,7 +147,7 @@ func (c *Leave) apply(s *State) Result {
 	case old != nil && old.Cause == CauseLeft:
 		return Result{Revision: old.Revision, Certificate: &old.Certificate}
 	}
-	return s.deadEpochResult(c.NS, c.ID, c.Epoch)
+	return s.refuseHolder(c.NS, c.ID, c.Epoch)
 }
 
 // Evict ends the lease of an id because an operator asked for it, whatever its epoch.

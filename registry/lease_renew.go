@@ -176,6 +176,7 @@ func (s *State) deadEpochBeat(ns string, epoch uint64) BeatResult {
 	if c == nil || ns != "" && c.NS != ns {
 		return BeatResult{Code: NotFound}
 	}
+	s.timer.noteRefusal(epoch)
 	if slot, ok := s.leases.FindID(c.NS, c.ID); ok {
 		return BeatResult{Code: Superseded, Current: s.leases.At(slot).Epoch}
 	}
@@ -206,7 +207,7 @@ func (*RenewNamed) decode(r *reader, _ commandKind) Command {
 func (c *RenewNamed) apply(s *State) Result {
 	slot, alive := s.leases.FindID(c.NS, c.ID)
 	if !alive || s.leases.At(slot).Epoch != c.Epoch {
-		r := s.deadEpochResult(c.NS, c.ID, c.Epoch)
+		r := s.refuseHolder(c.NS, c.ID, c.Epoch)
 		r.Beats = []BeatResult{{Code: r.Code, Current: r.CurrentEpoch}}
 		return r
 	}

@@ -123,6 +123,7 @@ func (s *State) checkEpoch(ns, id string, epoch uint64) (Result, bool) {
 	if alive && s.leases.At(slot).Epoch == epoch {
 		return Result{}, false
 	}
+	s.noteRefusal(ns, id, epoch)
 	if alive {
 		r := s.unchangedResult(Superseded)
 		r.CurrentEpoch = s.leases.At(slot).Epoch

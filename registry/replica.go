@@ -46,6 +46,7 @@ func (r *Replica) Apply(at Position, e *Entry, mono time.Duration) Outcome {
 		r.noteServes(e, &out)
 		r.noteRetries(e, &out)
 		d.guard.noteApplied(e, &out)
+		d.noteHolds(&out)
 	}
 	return out
 }

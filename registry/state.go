@@ -75,15 +75,19 @@ type timer interface {
 	renewLease(slot, ttl uint32)
 	stopLease(slot uint32)
 	remaining(slot uint32) int64
+	noteTakeover(slot uint32, continues uint64)
+	noteRefusal(epoch uint64)
 }
 
 // untimed is the timer of a State without a judge.
 type untimed struct{}
 
-func (untimed) startLease(uint32, uint32) {}
-func (untimed) renewLease(uint32, uint32) {}
-func (untimed) stopLease(uint32)          {}
-func (untimed) remaining(uint32) int64    { return 0 }
+func (untimed) startLease(uint32, uint32)   {}
+func (untimed) renewLease(uint32, uint32)   {}
+func (untimed) stopLease(uint32)            {}
+func (untimed) remaining(uint32) int64      { return 0 }
+func (untimed) noteTakeover(uint32, uint64) {}
+func (untimed) noteRefusal(uint64)          {}
 
 func newState() *State {
 	s := &State{timer: untimed{}}

@@ -68,6 +68,7 @@ const (
 	Expired
 	Failed // it left, and said that it had failed
 	Evicted
+	Killed // it was replaced, and its holder has been silent since; only a Kill has this end
 )
 
 // Details describe a lease that has died, was replaced or is critical. Other changes need them only if
@@ -85,9 +86,12 @@ type Details struct {
 
 	Exit catalog.Exit // from catalog.MetaExit in its meta
 
+	Epoch    uint64 // of a lease that has ended
 	TTLMS    int64
 	SilentMS int64 // since its last renewal, or its grant
 	Renewed  bool  // it has sent a heartbeat
+
+	Replaced *Details // of the old lease, if a takeover may be a kill; the others then describe the new one
 
 	Run    wire.Run // the recorded run of a job that has ended the lease, or zero
 	Paused bool     // the lease has left because its job is paused

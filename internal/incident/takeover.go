@@ -1,15 +1,34 @@
 package incident
 
-import "github.com/rollcall/rollcall/api/wire"
+import (
+	"slices"
 
-// takeoverWindowMS is the time within which three takeovers of an id are a failure.
-const takeoverWindowMS = 10 * 60_000
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
 
-// takeovers has the last two times at which a live id registered again.
-type takeovers struct{ earlier, latest int64 }
+// A takeover is a planned handover if the old holder has drained, or is heard from afterwards. Otherwise that holder
+// was killed, which is a failure once its silence has lasted for a TTL; see kill.go. A loop of takeovers is a failure
+// at once, and needs neither that wait nor heartbeats.
+
+const (
+	// loopTakeovers takeovers of an id within takeoverWindowMS are a loop.
+	loopTakeovers    = 3
+	takeoverWindowMS = 10 * 60_000
+)
+
+// takeover is a new registration of a live id.
+type takeover struct {
+	at    int64  // 0 for none
+	epoch uint64 // of the lease that it has ended
+}
+
+// takeovers has the latest takeovers of an id that may have been unplanned, the latest first.
+type takeovers [loopTakeovers]takeover
 
 // causeOf returns the failure that the end of a lease is, or "".
 func (e *Engine) causeOf(c *Change) string {
+	e.suspects.follow(c)
 	if c.End >= Expired {
 		return wire.IncidentDied
 	}
@@ -17,10 +36,16 @@ func (e *Engine) causeOf(c *Change) string {
 		return ""
 	}
 
-	past := e.takeovers.get(c.NS, c.ID)
-	e.takeovers.put(c.NS, c.ID, takeovers{earlier: past.latest, latest: e.now}, e.now)
-	if past.earlier != 0 && e.now-past.earlier <= takeoverWindowMS {
+	t := takeover{at: e.now, epoch: c.Details.Epoch}
+	if e.fateOf(t) == registry.FateAlive {
+		return ""
+	}
+	if e.countTakeover(c, t) == loopTakeovers {
 		return wire.IncidentCrashLoop
+	}
+
+	if e.started && c.Before.State == Healthy && e.mayBeKill(t) {
+		e.suspects.add(e, c, t)
 	}
 	return ""
 }
@@ -31,6 +56,32 @@ func isTakeover(c *Change) bool {
 		return false
 	}
 	return !c.Before.Pinged && c.Before.State != Idle
+}
+
+// countTakeover adds a takeover to those of its id, and returns how many of them are recent and may have been unplanned.
+func (e *Engine) countTakeover(c *Change, t takeover) int {
+	past := e.takeovers.get(c.NS, c.ID)
+	counted := slices.DeleteFunc(past[:], func(earlier takeover) bool {
+		isRecent := earlier.at != 0 && e.now-earlier.at <= takeoverWindowMS
+		return !isRecent || e.fateOf(earlier) == registry.FateAlive
+	})
+
+	latest := takeovers{t}
+	n := 1 + copy(latest[1:], counted)
+	e.takeovers.put(c.NS, c.ID, latest, e.now)
+	return n
+}
+
+func (e *Engine) fateOf(t takeover) registry.Fate {
+	if e.cfg.Fate == nil {
+		return registry.FateUnknown
+	}
+	return e.cfg.Fate(t.epoch)
+}
+
+func (e *Engine) mayBeKill(t takeover) bool {
+	fate := e.fateOf(t)
+	return fate == registry.FatePending || fate == registry.FateKilled
 }
 
 // isCrash reports whether a transition shows that a process has died. Takeovers do not if the lease has sent no

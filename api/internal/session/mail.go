@@ -235,7 +235,7 @@ func (w *writer) pushEndedLeases(b []byte) (_ []byte, count int) {
 	w.lost = nil
 	for i, l := range lost {
 		if len(b) >= maxPushBytes && i > 0 {
-			w.lost = lost[i:]
+			lost, w.lost = lost[:i], lost[i:]
 			w.hasMore = true
 			break
 		}
@@ -246,6 +246,7 @@ func (w *writer) pushEndedLeases(b []byte) (_ []byte, count int) {
 		b, n = w.appendPushedFrame(b, wire.LostLease{Op: wire.OpLost, ID: l.id.ID, Epoch: l.epoch, Certificate: ended})
 		count += n
 	}
+	w.vouchForLost(lost)
 	return b, count
 }
 

@@ -347,6 +347,9 @@ func (c *session) registerLease(ctx context.Context, q *call, f *params.Members)
 	if err != nil {
 		return nil, nil, err
 	}
+	if replaced != 0 && granted.ReplacedEpoch == replaced {
+		c.vouchForReplaced(id, replaced)
+	}
 	id.ID = granted.ID
 	// Both before the answer, because an ack or a leave may follow it at once.
 	c.leases.noteReadEpoch(id, granted.Epoch)

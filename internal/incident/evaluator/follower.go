@@ -66,6 +66,7 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 		NextRun:       f.nextRun,
 		IsDevice:      f.isDevice,
 		ExpectsReturn: f.expectsReturn,
+		Fate:          f.fateOf,
 	})
 	f.applied = new(ledger.Snapshot)
 	for _, in := range slices.Concat(stored.Ended, stored.Records) {
@@ -141,6 +142,9 @@ func (f *follower) catchUp() error {
 		}
 		if len(f.batch) < batchSize {
 			err := f.advance(now, wire.Time(now+offset))
+			if err == nil {
+				err = f.applyKills()
+			}
 			if !sameSlice(declared.Silences, earlier) {
 				f.silences.Set(f.engine, declared.Silences, wire.Time(f.engine.Now()+offset))
 			}
@@ -248,6 +252,7 @@ func (f *follower) detailsOf(p *Past, end incident.End) incident.Details {
 	}
 	if ended != nil {
 		d.WithParent, d.TTLMS, d.SilentMS, d.Renewed = ended.WithParent, int64(ended.TTL), int64(ended.LastRenewalAgeMS), p.Renewed
+		d.Epoch, d.Replaced = ended.Epoch, replacedDetails(ended)
 		if ended.Failed {
 			d.Quote = ended.Reason
 		}

@@ -1,0 +1,38 @@
+package evaluator
+
+import (
+	"time"
+
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// fateOf implements incident.Config.Fate.
+func (f *follower) fateOf(epoch uint64) (fate registry.Fate) {
+	f.view(func(r *registry.Replica, mono time.Duration) { fate = r.FateOf(epoch, mono) })
+	return fate
+}
+
+// replacedDetails returns incident.Details.Replaced. The old holder may have run on another machine than the new one.
+func replacedDetails(ended *registry.Certificate) *incident.Details {
+	if ended.Cause != registry.CauseReplaced || ended.LastSeq == 0 {
+		return nil
+	}
+
+	spec, _ := ended.Spec()
+	return &incident.Details{
+		Address: spec.Address, Port: int(spec.Port), Tags: spec.Tags, Parent: spec.Parent.ID, Host: hostOf(&spec),
+		TTLMS: int64(ended.TTL), Renewed: true,
+	}
+}
+
+// applyKills adds the failures of the takeovers whose old holders have stayed silent.
+func (f *follower) applyKills() error {
+	for _, kill := range f.engine.TakeKills() {
+		f.engine.ApplyKill(kill)
+		if err := f.advance(f.engine.Now(), f.wall); err != nil { // it keeps a step that is full
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,181 @@
+package incident
+
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// maxSuspects limits the takeovers whose old holders the engine waits for. Further ones count only towards a loop.
+const maxSuspects = 10_000
+
+// Kill is a takeover whose old holder is silent.
+type Kill struct {
+	takeover
+	change   Change // with the Details of the old lease
+	silenced bool   // at the takeover
+}
+
+// suspects has the takeovers that may turn out to be kills. They are not stored: after an election, silence proves
+// nothing.
+type suspects struct {
+	kills  []*Kill       // the oldest first
+	leases map[key]Lease // the present lease of each of their ids
+}
+
+func (ss *suspects) add(e *Engine, c *Change, t takeover) {
+	if c.Details.Replaced == nil || len(ss.kills) >= maxSuspects {
+		return
+	}
+
+	k := &Kill{takeover: t}
+	k.change = Change{NS: c.NS, ID: c.ID, Before: c.Before, After: c.After, End: Killed, Details: *c.Details.Replaced}
+	k.change.After.State = Healthy // the failure waits for that
+	e.Locate(c.NS, c.ID, c.Before, &k.change.Details)
+	k.silenced = k.isSilenced(e)
+	ss.kills = append(ss.kills, k)
+
+	if ss.leases == nil {
+		ss.leases = map[key]Lease{}
+	}
+	ss.leases[k.key()] = c.After
+}
+
+// follow notes what becomes of the ids of the suspects.
+func (ss *suspects) follow(c *Change) {
+	id := key{c.NS, wire.SubjectInstance, c.ID}
+	if _, isSuspect := ss.leases[id]; isSuspect {
+		ss.leases[id] = c.After
+	}
+}
+
+// forgetSettledIDs drops the leases that no suspect needs.
+func (ss *suspects) forgetSettledIDs() {
+	needed := make(map[key]Lease, len(ss.kills))
+	for _, k := range ss.kills {
+		needed[k.key()] = ss.leases[k.key()]
+	}
+	ss.leases = needed
+}
+
+func (k *Kill) key() key { return key{k.change.NS, wire.SubjectInstance, k.change.ID} }
+
+func (k *Kill) isSilenced(e *Engine) bool {
+	c := &k.change
+	return e.silences.ofMember(c.NS, c.Details.Member(c.ID, c.Before.Service)) > e.wall(e.now)
+}
+
+// fate returns registry.FateKilled if the takeover is a failure, and registry.FatePending if it may become one.
+// current is the present lease of the id.
+func (k *Kill) fate(e *Engine, current Lease) registry.Fate {
+	if e.now < k.at+k.change.Details.TTLMS {
+		return registry.FatePending
+	}
+
+	c := &k.change
+	was, _ := groupOf(c.NS, c.ID, c.Before)
+	is, _ := groupOf(c.NS, c.ID, current)
+	switch {
+	case current.State == Critical && e.now < k.at+maxStartMS:
+		return registry.FatePending
+	case current.State != Healthy, current.Pinged, was != is:
+		return registry.FateUnknown // the id has failed or was stopped since, and the other rules have judged that
+	case k.silenced && !k.isSilenced(e):
+		return registry.FateUnknown
+	}
+	return e.fateOf(k.takeover)
+}
+
+// TakeKills returns the takeovers that have turned out to be kills. Call it when the engine has reached the present,
+// and pass each to ApplyKill before the next change.
+func (e *Engine) TakeKills() (kills []*Kill) {
+	ss := &e.suspects
+	before := len(ss.kills)
+	ss.kills = slices.DeleteFunc(ss.kills, func(k *Kill) bool {
+		fate := k.fate(e, ss.leases[k.key()])
+		if fate == registry.FateKilled {
+			kills = append(kills, k)
+		}
+		return fate != registry.FatePending
+	})
+
+	if len(ss.kills) < before {
+		ss.forgetSettledIDs()
+	}
+	return kills
+}
+
+// ApplyKill adds the failure of a kill. Like Apply, it charges that to the id itself if nobody can replace the id, or
+// if it is expected.
+func (e *Engine) ApplyKill(k *Kill) {
+	c := &k.change
+	own := e.subjects[k.key()]
+	expected := own != nil && own.isExpected()
+
+	group, isMember := groupOf(c.NS, c.ID, c.Before)
+	if isMember {
+		e.subject(group).followKill(k, !expected)
+	}
+	if isMember && !expected {
+		return
+	}
+
+	if own == nil {
+		own = e.subject(k.key())
+		own.members.instances.add(1, k.at)
+	}
+	own.followKill(k, true)
+}
+
+// followKill treats a kill as a crash at the time of its takeover, after which the id was back at once. If charged is
+// false, the failure is another subject's.
+func (s *subject) followKill(k *Kill, charged bool) {
+	c := &k.change
+	t := &transition{change: *c, before: c.Before, after: c.After, cause: wire.IncidentDied}
+	s.learn(t)
+	had := s.sizeAt(&c.Before, k.at-1)
+	s.steadiness.forgetFailuresIfSteady(s, &c.Before, k.at)
+
+	// The hindsight of rule 2 reaches no further back than the grant.
+	since := max(k.at-s.steadyMS(), s.engine.clockAt(c.Before.GrantedAt))
+	since = min(since, k.at-1)
+	s.members.instances.lowerBetween(since, k.at)
+	if c.Before.isServer() && s.policy().hasServers {
+		s.members.servers.lowerBetween(since, k.at)
+	}
+
+	if charged {
+		s.steadiness.addFailure(s, k.at)
+		s.failByEnd(t, had)
+	}
+	if charged && s.record != nil {
+		s.record.warning.followReturn(s, c, &c.After)
+	}
+	s.touch()
+}
+
+// lowerBetween removes a member from the history, from one time until just before a later one.
+func (h *headcount) lowerBetween(from, to int64) {
+	first := h.pointAt(from)
+	end := h.pointAt(to)
+	for i := first; i < end; i++ {
+		h.points[i].n = max(0, h.points[i].n-1)
+	}
+	h.trim()
+}
+
+// pointAt returns the index of the point at a time, which it inserts if need be. It is never the first point, which
+// also stands for all earlier times.
+func (h *headcount) pointAt(at int64) int {
+	n := h.at(at)
+	if h.indexAfter(at-1) == 0 {
+		h.points = slices.Insert(h.points, 0, point{at - 1, h.at(at - 1)})
+	}
+
+	i := h.indexAfter(at - 1)
+	if i == len(h.points) || h.points[i].at != at {
+		h.points = slices.Insert(h.points, i, point{at, n})
+	}
+	return i
+}
