@@ -64,7 +64,7 @@ func (d *Deadlines) noteTakeover(slot uint32, continues uint64) {
 
 	t := takeover{at: d.present, fate: FateUnknown}
 	switch {
-	case continues == l.Epoch:
+	case continues == l.Epoch, d.guard.state.entry.inTxn: // in a Txn, a node changes what no Patch can, such as the TTL
 		t.fate = FateAlive
 	case sendsHeartbeats(l) && !d.guard.isHolding(d.guard.serviceOf(slot)):
 		t.fate = FatePending
