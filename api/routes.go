@@ -258,7 +258,7 @@ func (s *Server) routeTable() []Route {
 
 		{
 			Method: http.MethodGet, Path: wire.PathIncidents, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness, []string{params.State, params.Service, params.Subject, params.Since, params.Offset, params.Limit}), handle: s.incidents.GetIncidents,
+			Query: slices.Concat(inNS, freshness, []string{params.State, params.Service, params.Subject, params.Cause, params.Since, params.Offset, params.Limit}), handle: s.incidents.GetIncidents,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathIncidents + slashID, operation: access.OpFind, Kind: Read,

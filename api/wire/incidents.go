@@ -91,6 +91,9 @@ type Incident struct {
 	Dismissal *Dismissal `json:"dismissal,omitempty"`
 }
 
+// IsStop reports whether the incident is about a service that has had no server since its last one was stopped.
+func (in *Incident) IsStop() bool { return in.Advice != "" && len(in.Failures) > 0 }
+
 // IncidentMailbox counts the messages in trouble of one id, or of an owner with that name.
 type IncidentMailbox struct {
 	ID      string `json:"id"`

@@ -45,12 +45,18 @@ func FromWire(w *wire.Incident) *Incident {
 		}
 		in.Failures = append(in.Failures, failure)
 	}
+
+	if w.IsStop() {
+		in.AdoptedID = w.ID
+		in.Memo.Count = 0
+		in.Stop = &stop{Server: in.Failures[0], WithAgent: w.Severity == wire.SeverityWarning}
+	}
 	return in
 }
 
 // Adopt adds an open incident that the engine did not find itself, unless its subject has one. Call it
-// after the replay and Expect, and before Start. The subject needs as many healthy instances as it has now and
-// lacking more, but at most in.Wanted if that is set. Failures without a stamp are news.
+// after the replay and Expect. The subject needs as many healthy instances as it has now and lacking more, but at
+// most in.Wanted if that is set. Failures without a stamp are news. After Start, the engine chooses the ID.
 func (e *Engine) Adopt(in *Incident, lacking int) {
 	s := e.subject(keyOf(in.NS, in.Subject))
 	if s.record != nil {
@@ -65,6 +71,10 @@ func (e *Engine) Adopt(in *Incident, lacking int) {
 
 	// The incident gets what it would have stored if it had been this engine's.
 	in = in.Clone()
+	if e.started {
+		e.progress.LastID++
+		in.ID = e.progress.LastID
+	}
 	in.Memo.Had = had
 	in.Memo.Worst = lacking
 	in.Memo.Floor = s.count()
@@ -82,6 +92,7 @@ func (e *Engine) Adopt(in *Incident, lacking int) {
 
 	s.attach(recordOf(in))
 	e.changes.add(s.record)
+	s.touch()
 }
 
 // Reconcile is for an engine that has missed changes. After Start it compares the ids that the open

@@ -39,6 +39,7 @@ export interface Incident {
   service?: string;
   cause: string;
   summary: string;
+  advice?: string;
   severity?: 'critical' | 'warning';
   source?: string;
   machines?: string[];

@@ -209,5 +209,6 @@ function incidentPage(incident) {
     ${incident.mailboxes ? html`<h2>Mailboxes</h2>${mailboxList(incident)}` : nothing}
     ${source ? nothing : html`<h2>Failures</h2>
       ${failures?.length ? failureList(incident) : html`<p class="soft">Nothing has died. The incident opened because an expected ${thing.kind} was missing.</p>`}`}
+    ${incident.advice ? html`<p class="soft">${incident.advice}</p>` : nothing}
   </div>`;
 }

@@ -17,7 +17,8 @@ const hour = 60 * minute
 func TestStatusesWithinTheHour(t *testing.T) {
 	for _, c := range []struct {
 		name, script, want string
-		needsEvents        bool // end records do not tell
+		needsEvents        bool    // end records do not tell
+		beforeUpgrade      *string // if a stop gives another result in data that no leader has evaluated
 	}{
 		{name: "dead for three hours", script: "up a b; 1h; expire a b; 3h", want: "web down 0-2"},
 		{name: "one of three crashed", script: "up a b c; 1h; fail b", want: "web degraded 2-1"},
@@ -44,7 +45,8 @@ func TestStatusesWithinTheHour(t *testing.T) {
 		{name: "all are restarted", script: "up a b c; 1h; expire a b; 10m; leave c; 5s; up a b c; 2s", want: "web recovered 3"},
 		{name: "a successor that left replaces none", script: "up a; 1h; up b; 5s; leave b; 10s; fail a", want: "web down 0-1"},
 		{name: "a clean leave amid deaths", script: "up a b c; 1h; expire a b; 5s; leave c; 2h", want: "web down 0-3"},
-		{name: "all left", script: "up a b; 1m; leave a b; 3h", want: "web stopped 0"},
+		{name: "all left", script: "up a b; 1m; leave a b; 3h", want: "web down 0-1", beforeUpgrade: new("web stopped 0")},
+		{name: "all left a moment ago", script: "up a b; 1m; leave a b; 20s", want: "web stopped 0"},
 		{name: "a worker without an address left", script: "run a; 2h; beat a; 1s; leave a; 3h", want: "web stopped 0", needsEvents: true},
 		{name: "all drain", script: "run a; 1h; drain a; 1h", want: "web stopped 0"},
 		{name: "one drains", script: "up a b; 1h; drain a", want: "web ok 1"},
@@ -58,7 +60,7 @@ func TestStatusesWithinTheHour(t *testing.T) {
 		{name: "a cron job died five days ago", script: "ping cron/a cron/b; 1h; expire a; 120h", want: "cron degraded 1-1"},
 		{name: "a dead cron job is retired", script: "ping cron/a cron/b; 1h; fail a; 120h; ping cron/a; leave a; 61m", want: "cron ok 1"},
 		{name: "the last cron job is retired", script: "ping cron/a; 2h; fail a; 120h; ping cron/a; leave a; 61m", want: ""},
-		{name: "a dead cron job became a daemon and left", script: "ping cron/a; fail a; 1h; up a; leave a; 25h", want: ""},
+		{name: "a dead cron job became a daemon and left", script: "ping cron/a; fail a; 1h; up a; leave a; 25h", want: "web down 0-1", beforeUpgrade: new("")},
 		{name: "a cron job returns", script: "ping cron/a cron/b; 1h; fail a; 1m; ping cron/a; 2s", want: "cron recovered 2"},
 		{name: "a cron job returns in another service", script: "ping cron/a cron/b; 1h; fail a; 1m; ping daily/a; 2s", want: "cron recovered 1, daily ok 1"},
 		{name: "an id without a service", script: "run /a; 1h; expire a; 1m; run /b", want: " degraded 1-1"},
@@ -100,14 +102,19 @@ func TestStatusesWithinTheHour(t *testing.T) {
 				} else if strings.Contains(c.script, "dismiss") || strings.Contains(c.script, "expect") || how == "inferred from end records" && c.needsEvents {
 					continue
 				}
+				want := c.want
+				if how != "replicated" && c.beforeUpgrade != nil {
+					want = *c.beforeUpgrade
+				}
+
 				w.play(c.script)
 				for _, when := range []string{"with events", "without events"} {
 					if how == "inferred from end records" || when == "without events" {
 						w.pushOut(events)
 					}
 					o, rows := w.overview(hour)
-					if got := describe(rows); got != c.want {
-						t.Errorf("%s, %s: %q, want %q", how, when, got, c.want)
+					if got := describe(rows); got != want {
+						t.Errorf("%s, %s: %q, want %q", how, when, got, want)
 					}
 					if got := countRows(rows); got != o.Statuses {
 						t.Errorf("%s, %s: the rows have %+v, the totals %+v", how, when, got, o.Statuses)

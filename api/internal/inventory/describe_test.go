@@ -46,9 +46,9 @@ func TestDeviceIsUnhealthySinceItsCheckFailed(t *testing.T) {
 
 func TestServiceHasTheOutagesOfItsPingedInstances(t *testing.T) {
 	for script, want := range map[string]int{
-		"beat a web; 1s; fail a; 1m":                             1,
-		"beat a web; beat b web; 1s; fail a; 1m":                 0,
-		"serve a web; leave a; ping backup web; fail backup; 1m": 0,
+		"beat a web; 1s; fail a; 1m":                                          1,
+		"beat a web; beat b web; 1s; fail a; 1m":                              0,
+		"serve a web; leave a; 1m; dismiss; ping backup web; fail backup; 1m": 1, // that of the stop
 	} {
 		w := newWorld(t)
 		w.play(script)

@@ -89,6 +89,9 @@ func (n *namespace) noteRecords() {
 		if n.byKey[k] != nil { // a job can have two incidents
 			continue
 		}
+		if in.Hidden && in.IsStopped() { // it is stopped or starting, as in any deploy
+			continue
+		}
 
 		t, found := n.findPlain(k)
 		if t.State == thing.Paused || in.IsCalledOff() { // the incident of a paused or retired job stays open for a moment

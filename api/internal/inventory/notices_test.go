@@ -66,7 +66,7 @@ func TestFailingCheckWithoutAnIncidentIsANotice(t *testing.T) {
 	}{
 		"dismissed":             {nil, pair + "critical a; 1m; dismiss; 48h", ofWeb, ofFirst},
 		"tolerated":             {&wire.Expectation{Tolerate: 1}, pair + "critical a; 1m", noIncident + "1 service is degraded", ofFirst},
-		"within the grace":      {&wire.Expectation{Min: 1, GraceMS: 600_000}, pair + "critical a; 1m", ofWeb, ofFirst},
+		"within the grace":      {&wire.Expectation{Min: 1, GraceMS: 600_000}, pair + "critical a; 1m", "warning: Service web is degraded", ""},
 		"passing again":         {nil, pair + "critical a; 1m; dismiss; serve a web; 1s", allIsWell, ""},
 		"dead and dismissed":    {nil, pair + "critical a; 1m; expire a; dismiss", allIsWell, ""},
 		"only drained":          {nil, pair + "drain a", allIsWell, ""},

@@ -20,6 +20,7 @@ import (
 // The names of query parameters and members about incidents.
 const (
 	Subject      = "subject"
+	Cause        = "cause"
 	Kind         = "kind"
 	Match        = "match"
 	Name         = "name"
@@ -81,6 +82,17 @@ func (q *Query) IncidentStates() (open, ended bool) {
 		q.Fail(State, "state %s: want open, ended or all", problem.Quote(state))
 	}
 	return open, ended
+}
+
+// IncidentCause returns the cause that the incidents of a list must have, or "" for any.
+func (q *Query) IncidentCause() string {
+	causes := []string{wire.IncidentDied, wire.IncidentCritical, wire.IncidentCrashLoop, wire.IncidentMissing, wire.IncidentOverflow}
+
+	cause, given := q.Get(Cause)
+	if given && !slices.Contains(causes, cause) {
+		q.Fail(Cause, "cause %s: want one of %s", problem.Quote(cause), strings.Join(causes, ", "))
+	}
+	return cause
 }
 
 // Note takes the reason and the author of a dismissal or a silence.

@@ -41,6 +41,7 @@ func NewIncidents(service *ops.Service) *Incidents {
 // GetIncidents lists the incidents of a namespace.
 func (s *Incidents) GetIncidents(_ context.Context, r *exchange.Request) (exchange.Response, error) {
 	open, ended := r.Query.IncidentStates()
+	cause := r.Query.IncidentCause()
 	service, subject := r.Query.Text(params.Service, params.IsService), r.Query.Text(params.Subject, params.IsLockName)
 	since, offset, limit := wire.Time(r.Query.Time(params.Since, 0)), r.Query.Offset(), r.Query.Limit()
 	if err := r.Query.Err(); err != nil {
@@ -48,6 +49,9 @@ func (s *Incidents) GetIncidents(_ context.Context, r *exchange.Request) (exchan
 	}
 	names, lock := params.Readings(subject), wire.Subject{Kind: wire.SubjectLock, Name: lockname.Key(subject)}
 	matches := func(in *incident.Incident) bool {
+		if cause != "" && in.Cause != cause {
+			return false
+		}
 		return in.NS == r.NS && (service == "" || in.Service == service) &&
 			(subject == "" || in.Subject == lock || slices.ContainsFunc(names, func(name string) bool { return isAbout(in, name) }))
 	}

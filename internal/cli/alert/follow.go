@@ -196,6 +196,7 @@ type probe struct {
 	err      error
 	silences *wire.Silences  // nil if they are not known
 	ended    []wire.Incident // since the last probe
+	missing  []wire.Incident // the open ones with that cause
 }
 
 // probeCluster sends probes. The first has the incidents that have ended since a time.
@@ -207,6 +208,9 @@ func (n *Notifier) probeCluster(ctx context.Context, since wire.Time, results ch
 			if err == nil {
 				p.silences = &silences
 				p.ended, err = n.listIncidents(ctx, url.Values{"state": {wire.IncidentsEnded}, "since": {since.Time().Format(time.RFC3339Nano)}})
+			}
+			if err == nil {
+				p.missing, err = n.listIncidents(ctx, url.Values{"state": {wire.IncidentsOpen}, "cause": {wire.IncidentMissing}})
 			}
 			for i := range p.ended {
 				since = max(since, p.ended[i].EndedAt+1)

@@ -136,6 +136,7 @@ type run struct {
 	blindSince         time.Time // zero while the notifier follows the cluster
 	probed             bool
 	endedByPeople      []wire.Incident // until the engine is current
+	missing            []wire.Incident // likewise; see probe
 
 	savedAt       time.Time
 	savedRevision uint64
@@ -187,6 +188,7 @@ func (r *run) handleProbe(p *probe) {
 	if r.probed, r.probeErr = true, p.err; p.silences != nil {
 		r.setSilences(p.silences.Silences)
 	}
+	r.missing = p.missing
 	for _, w := range p.ended {
 		if (w.Dismissal != nil || w.Outcome == wire.OutcomeWithdrawn) && len(r.endedByPeople) < maxAlerts {
 			r.endedByPeople = append(r.endedByPeople, w)
@@ -200,7 +202,8 @@ func (r *run) handleTick(ctx context.Context) error {
 	if r.checkContact(now); r.isCurrent() && r.blindSince.IsZero() {
 		r.takeStep()
 		r.followPeople(r.endedByPeople)
-		r.endedByPeople = nil
+		r.adoptStops(r.missing)
+		r.endedByPeople, r.missing = nil, nil
 		r.passTime()
 	}
 	r.takeStep()

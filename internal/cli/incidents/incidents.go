@@ -231,6 +231,9 @@ func describeIncident(in *wire.Incident) string {
 	if in.Unlisted > 0 {
 		line("  - and %s", render.Count(uint64(in.Unlisted), "more failure"))
 	}
+	if in.Advice != "" {
+		line("  %s", in.Advice)
+	}
 	for _, box := range in.Mailboxes {
 		line("  - mailbox %s: %s", box.ID, describeMailbox(box))
 	}

@@ -245,6 +245,9 @@ func (s *sheet) addIncidents() {
 			failures = append(failures, []string{more})
 		}
 		lines = append(lines, indent(align(failures))...)
+		if in.Advice != "" {
+			lines = append(lines, indent([]string{in.Advice})...)
+		}
 	}
 
 	if more := andMore(len(s.Incidents) - len(shown)); more != "" {
