@@ -35,7 +35,7 @@ func TestReceiversHearOfACrashedLeaderWhoseVoteHasMoved(t *testing.T) {
 		p := newPostbox(c, "webhook", "alertmanager", "slack")
 		p.startWithSpare()
 		c.killNode(c.nodes["n1"])
-		p.expect(45*time.Second, "node n1 is unreachable")
+		p.expect(45*time.Second, "rollcall warning: node n1 is unreachable")
 		p.expectWarning("its vote has moved to a spare, and no spare is left")
 		if post := p.take("alertmanager")[0]; !strings.Contains(post, "RollcallVoterLost") || !strings.Contains(post, `"severity":"warning"`) {
 			c.t.Errorf("Alertmanager got %s", post)
@@ -64,7 +64,7 @@ func TestReceiversHearOfACrashedSpareButNotOfEdgesOrGracefulStops(t *testing.T) 
 		c.stopTogether(c.nodes["n1"])
 		c.killNode(c.nodes["n6"])
 		c.killNode(c.nodes["n5"])
-		p.expect(55*time.Second, "node n5 is unreachable")
+		p.expect(55*time.Second, "rollcall warning: node n5 is unreachable")
 		p.expectWarning("it was a spare, and no spare is left")
 
 		p.start(3, "n5")
