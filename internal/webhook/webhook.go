@@ -96,7 +96,7 @@ func parseHeaders(text string) (http.Header, error) {
 	return header, nil
 }
 
-// Refusal is a response whose status is not 2xx.
+// Refusal is a response that does not accept a post. Its status is not 2xx, except from [Target.Ping].
 type Refusal struct {
 	Host       string
 	Status     int
@@ -125,9 +125,15 @@ func (r *Refusal) Permanent() bool {
 // Post makes one attempt. It uses no http.Client, which would quote the URL in errors, and would
 // follow a redirect with a GET that has lost the body. secrets are those in the body.
 func (t *Target) Post(ctx context.Context, header http.Header, body []byte, secrets ...string) error {
+	_, err := t.post(ctx, header, body, secrets)
+	return err
+}
+
+// post is Post, and returns the beginning of a successful response.
+func (t *Target) post(ctx context.Context, header http.Header, body []byte, secrets []string) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "", bytes.NewReader(body))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	request.URL, request.Host = t.requestURL(), t.Header.Get("Host")
 	request.Header.Set("User-Agent", "rollcall")
@@ -139,14 +145,14 @@ func (t *Target) Post(ctx context.Context, header http.Header, body []byte, secr
 	maps.Copy(request.Header, t.Header)
 	response, err := t.Transport.RoundTrip(request)
 	if err != nil {
-		return fmt.Errorf("post to %s: %w", t.URL.Host, err)
+		return nil, fmt.Errorf("post to %s: %w", t.URL.Host, err)
 	}
 	defer response.Body.Close()
 	reason, _ := io.ReadAll(io.LimitReader(response.Body, maxRead)) // also so that the connection can be used again
 	if response.StatusCode/100 == 2 {
-		return nil
+		return reason, nil
 	}
-	return t.newRefusal(response, reason, secrets)
+	return nil, t.newRefusal(response, reason, secrets)
 }
 
 func (t *Target) newRefusal(response *http.Response, body []byte, secrets []string) *Refusal {

@@ -162,7 +162,9 @@ func (s *Sender) alertmanagerRequests(b board, until time.Time) (requests []requ
 			Labels: map[string]string{
 				"alertname": alertNames[e.kind], "severity": "critical", "namespace": e.ns, "service": e.service, "id": e.id,
 			},
-			Annotations:  map[string]string{"summary": withChildren(e.text, e.children), "description": e.output, "kind": e.about.Kind, "name": e.about.Name},
+			Annotations: map[string]string{
+				"summary": disarm(withChildren(e.text, e.children)), "description": disarm(e.output), "kind": e.about.Kind, "name": e.about.Name,
+			},
 			GeneratorURL: s.Dashboard.link(e.ns, e.page),
 			// Not the time of the death: Alertmanager skips group_wait for an alert that is older than
 			// that, and would notify of the first one alone.
@@ -180,7 +182,7 @@ func (s *Sender) alertmanagerRequests(b board, until time.Time) (requests []requ
 		maps.DeleteFunc(p.Labels, func(_, value string) bool { return value == "" })
 		if !e.endedAt.IsZero() {
 			if p.EndsAt = e.endedAt.UTC(); e.outcome != "" {
-				p.Annotations["outcome"] = e.outcome
+				p.Annotations["outcome"] = disarm(e.outcome)
 			}
 		}
 		if p.EndsAt.Before(p.StartsAt) { // the clock was set back, and Alertmanager would refuse the alert

@@ -13,17 +13,36 @@ func (r *Receiver) choose(input Input, after incident.Step) (chosen []*incident.
 			if in.Ended != 0 && in.Ended <= after {
 				break
 			}
-			for _, view := range r.viewsOf(in) {
-				if view == nil || view.Ended != 0 && view.Ended <= after {
-					continue
-				}
-				if view = r.Filter.apply(view); view != nil {
+			for _, view := range r.filteredViews(in) {
+				if view != nil && (view.Ended == 0 || view.Ended > after) {
 					chosen = append(chosen, view)
 				}
 			}
 		}
 	}
 	return chosen
+}
+
+// filteredViews returns the views of an incident with what the filter admits of each. Either may be nil.
+func (r *Receiver) filteredViews(in *incident.Incident) [2]*incident.Incident {
+	views := r.viewsOf(in)
+	for i, view := range views {
+		if view != nil {
+			views[i] = r.Filter.apply(view)
+		}
+	}
+
+	outage := r.Filter.missingOutage(in)
+	switch {
+	case outage == nil:
+	case views[0] == nil || views[0].IsOutage:
+		views[0] = outage
+	case !r.Uniform: // the receiver takes some failures too, and has one view for both
+		both := *views[0]
+		both.Worsened = max(both.Worsened, outage.Worsened)
+		views[0] = &both
+	}
+	return views
 }
 
 // viewsOf returns an incident as the receiver is to see it. Only Alertmanager gets two views, since an alert

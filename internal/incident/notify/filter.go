@@ -70,6 +70,22 @@ func (f *Filter) apply(in *incident.Incident) *incident.Incident {
 	return &narrow
 }
 
+// missingOutage returns the outage of a service if the filter takes it for the cause missing, or else nil. A service
+// with an outage is missing, whatever has happened to its instances.
+func (f *Filter) missingOutage(in *incident.Incident) *incident.Incident {
+	if in.Subject.Kind != wire.SubjectService || !slices.Contains(f.Causes, wire.IncidentMissing) {
+		return nil
+	}
+	outage := in.OutageView()
+	if outage == nil {
+		return nil
+	}
+
+	anyCause := *f
+	anyCause.Causes = nil
+	return anyCause.apply(outage)
+}
+
 // applyToMail is apply for an incident about mail, whose ids are those of its mailboxes.
 func (f *Filter) applyToMail(in *incident.Incident) *incident.Incident {
 	names := &in.Lacks.Names

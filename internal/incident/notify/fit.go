@@ -37,10 +37,12 @@ func (m *message) listNames(items []*item) (lists []nameList) {
 	return lists
 }
 
-// fit returns the escaped lines in at most limit bytes. If they are longer, it returns the lists of names, and
+// fit returns the escaped and disarmed lines in at most limit bytes. If they are longer, it returns the lists of names, and
 // then as many lines as still fit, the grave ones first and without the output of jobs.
 func (m *message) fit(limit int, escaper *strings.Replacer) string {
-	if text := escaper.Replace(strings.Join(slices.Concat(m.unnamed, m.lines), "\n")); len(text) <= limit {
+	escape := func(text string) string { return escaper.Replace(disarm(text)) }
+
+	if text := escape(strings.Join(slices.Concat(m.unnamed, m.lines), "\n")); len(text) <= limit {
 		return text
 	}
 	lists, details := slices.Clone(m.lists), slices.Clone(m.lines)
@@ -51,7 +53,7 @@ func (m *message) fit(limit int, escaper *strings.Replacer) string {
 	}
 	free := limit - len(" and 1000000 more\n… and 1000000 more lines")
 	take := func(text string) bool {
-		free -= len(escaper.Replace(text)) + len(", ")
+		free -= len(escape(text)) + len(", ")
 		return free >= 0
 	}
 	var lines []string
@@ -68,5 +70,5 @@ func (m *message) fit(limit int, escaper *strings.Replacer) string {
 			lines[i] += ": " + listIDs(list.names, 0, n)
 		}
 	}
-	return escaper.Replace(strings.Join(lines, "\n"))
+	return escape(strings.Join(lines, "\n"))
 }

@@ -69,11 +69,8 @@ const maxMessage = 3500
 // maxDiscordContent limits a message that Discord gets in Slack's format.
 const maxDiscordContent = 2000
 
-// mentions puts a word joiner into the bare mentions that chat servers expand.
-var mentions = []string{"@channel", "@\u2060channel", "@here", "@\u2060here", "@everyone", "@\u2060everyone", "@all", "@\u2060all"}
-
 // slackEscaper escapes the three control characters of Slack and HTML, which disarms <!channel> and links.
-var slackEscaper = strings.NewReplacer(append([]string{"&", "&amp;", "<", "&lt;", ">", "&gt;"}, mentions...)...)
+var slackEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
 
 func (r *Receiver) slackRequest(m message) request {
 	limit := maxMessage

@@ -76,7 +76,7 @@ func (r *Receiver) compose(items []*item) (m message) {
 func (m *message) addLines(items []*item) {
 	quoted := 0
 	for _, it := range items {
-		if quoted += len(slackEscaper.Replace(it.output)); it.output != "" && quoted <= maxOutput {
+		if quoted += len(slackEscaper.Replace(disarm(it.output))); it.output != "" && quoted <= maxOutput {
 			it.text += strings.ReplaceAll("\n"+it.output, "\n", "\n> ")
 		}
 	}
@@ -142,7 +142,8 @@ func (r *Receiver) entitle(m *message, headline string, critical bool) {
 	for _, name := range slices.Sorted(maps.Keys(r.Labels)) {
 		origin += " " + name + "=" + r.Labels[name]
 	}
-	m.headline, m.title = words.Line(headline, maxTitle), words.Line(words.Line(origin, maxTitle/2)+": "+headline, maxTitle)
+	m.headline = words.Line(headline, maxTitle)
+	m.title = disarm(words.Line(words.Line(origin, maxTitle/2)+": "+headline, maxTitle))
 }
 
 // runs splits a list where neighbours are not alike.

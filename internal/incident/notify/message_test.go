@@ -148,7 +148,7 @@ func TestClientsTextStaysText(t *testing.T) {
 	const hostile = "<!channel> @here & \u202eevil\r\nweb-9 is back\xff"
 	for format, want := range map[Format]string{
 		Slack: "&lt;!channel&gt; @\u2060here &amp; \ufffdevil web-9 is back\ufffd",
-		Ntfy:  "<!channel> @here & \ufffdevil web-9 is back\ufffd",
+		Ntfy:  "<!channel> @\u2060here & \ufffdevil web-9 is back\ufffd",
 	} {
 		inWorld(t, format, func(w *world) {
 			w.ns, w.Receiver.Labels = "shop", map[string]string{"site": "Zürich"}

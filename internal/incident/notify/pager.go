@@ -49,6 +49,10 @@ func (r *Receiver) views(input Input, after incident.Step) []*incident.Incident 
 	wholes := *r
 	wholes.Uniform = true
 	for _, in := range wholes.choose(input, after) {
+		if in.IsOutage { // the filter takes nothing else of it
+			continue
+		}
+
 		warning := in.WithoutOutage()
 		if outage := paged[in.ID]; outage != nil && (outage.Ended == 0 || outage.Ended >= in.Worsened) {
 			warning.Worsened = 0 // the outage says it all

@@ -181,3 +181,80 @@ func TestAPlainChatHearsOfEachReturnOnce(t *testing.T) {
 		w.expect(time.Hour) // the end of the outage is no news
 	})
 }
+
+func TestAQuickRestartOfOneReplicaIsOnlyAWarning(t *testing.T) {
+	inWorld(t, Alertmanager, func(w *world) {
+		w.register("web-1", "web-2", "web-3")
+		w.take(time.Minute)
+
+		w.crash("web-1")
+		w.take(2 * time.Second)
+		w.register("web-1")
+		w.expectFiring(soon, web1Warning)
+		w.expectFiring(time.Minute)
+	})
+}
+
+// Alertmanager would take the resolved alert of the outage for that of the warning.
+func TestAFixedSeverityMakesOneAlertOfAWarningAndItsOutage(t *testing.T) {
+	inWorld(t, Alertmanager, func(w *world) {
+		w.Receiver.Labels = map[string]string{"severity": "page"}
+		w.register("lone")
+		w.crash("lone")
+		w.expectFiring(time.Minute, "RollcallInstanceDied lone default page")
+		if got := len(w.sender.board.alerts); got != 1 {
+			w.Errorf("got %d alerts in a post, want 1", got)
+		}
+
+		w.register("lone")
+		w.expectFiring(time.Minute)
+	})
+}
+
+func TestAlertmanagerKeepsAnAlertWhileItsSeverityChanges(t *testing.T) {
+	inUniformWorld(t, Alertmanager, func(w *world) {
+		w.register("web-1")
+		w.crash("web-1")
+		w.expectFiring(time.Hour, web1Died)
+
+		w.Receiver.Uniform = false
+		w.restart()
+		w.expectFiring(soon, web1Died, web1Warning, webOutage)
+		w.expectFiring(validFor, web1Warning, webOutage)
+
+		w.register("web-1")
+		w.expectFiring(time.Minute)
+	})
+}
+
+func TestAChatThatTurnsToSeveritiesGetsOneMessageForAllOutages(t *testing.T) {
+	inUniformWorld(t, Slack, func(w *world) {
+		w.register("a-1", "b-1", "c-1", "c-2")
+		w.take(time.Minute)
+		w.crash("a-1", "b-1", "c-1")
+		w.expect(10*time.Minute, "a and b are down; c is degraded")
+
+		w.Receiver.Uniform = false
+		w.restart()
+		w.expect(time.Hour, "rollcall critical: a and b are down")
+	})
+}
+
+func TestChatsColourAWarningAndAnOutageDifferently(t *testing.T) {
+	for vendor, colours := range map[string][2]string{"discord": {"15844367", "15158332"}, "teams": {`"warning"`, `"attention"`}} {
+		withVendor(t, vendor, func(w *world) {
+			for i, critical := range []bool{false, true} {
+				m := message{trouble: true}
+				w.Receiver.entitle(&m, "web is down", critical)
+				w.checkContains(string(w.Receiver.templateRequest(m, "", "").body), `"color":`+colours[i])
+			}
+		})
+	}
+}
+
+func TestMissedEventsAreAWarning(t *testing.T) {
+	inWorld(t, Ntfy, func(w *world) {
+		w.sender.Raise(Gap, "some")
+		w.expect(soon, "rollcall warning: events were missed [default]")
+	})
+}

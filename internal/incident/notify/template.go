@@ -29,7 +29,7 @@ var (
 	lookalike = regexp.MustCompile(`(?i)\{\{-? *(\.|range |if |template )|(\$\(?|\{ *\$?)(` + strings.Join(valueNames, "|") + `)\b`)
 	// escapers has the suffixes of placeholders. Without one, the title and the text get plainEscaper.
 	escapers     = map[string]*strings.Replacer{"": verbatim, "html": slackEscaper, "code": strings.NewReplacer("`", "'")}
-	plainEscaper = strings.NewReplacer(append([]string{"://", ":\u2060//", "{{", "{\u2060{\u2060"}, mentions...)...)
+	plainEscaper = strings.NewReplacer("://", ":\u2060//", "{{", "{\u2060{\u2060")
 )
 
 // Template is the body of a webhook: a JSON document with placeholders in its strings. They are replaced
@@ -157,7 +157,7 @@ func (r *Receiver) templateRequest(m message, key, subject string) request {
 	values := map[string]string{
 		"title": m.title, "link": m.link, "severity": m.severity,
 		"warning": truth[m.warning], "resolved": truth[!m.trouble], "quiet": truth[m.quiet],
-		"to": r.Template.To, "secret": r.Template.Secret, "key": key, "subject": subject,
+		"to": r.Template.To, "secret": r.Template.Secret, "key": key, "subject": disarm(subject),
 	}
 	body, _ := expand(r.Template.document, func(_, name, escape string) string {
 		escaper := escapers[escape]
