@@ -106,7 +106,7 @@ func (r *Reloader) copyCommandLine(flags *pflag.FlagSet) error {
 	return errors.Join(mistakes...)
 }
 
-// checkForReload returns the log level, or the mistakes that would fail the next start.
+// checkForReload returns the log level, or the mistakes that would fail the next start or leave a receiver deaf.
 func (s *Server) checkForReload(dataDir string) (slog.Level, error) {
 	if _, err := s.NewLogger(io.Discard); err != nil {
 		return 0, err
@@ -115,7 +115,7 @@ func (s *Server) checkForReload(dataDir string) (slog.Level, error) {
 	if cfg.DataDir == "" {
 		cfg.DataDir = dataDir
 	}
-	return s.level.Level(), errors.Join(config.CheckStart(cfg), s.CheckProcess())
+	return s.level.Level(), errors.Join(config.CheckStart(cfg), receivers.CheckFilters(cfg.Notify), s.CheckProcess())
 }
 
 func (r *Reloader) compare(flags *pflag.FlagSet, file map[string]fileValue) (result Reloaded) {

@@ -116,33 +116,78 @@ func TestATemplateGetsItsValuesAndKeepsItsSecret(t *testing.T) {
 	}
 }
 
-func TestFiltersThatNeverMatchAreWarnings(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	defer server.Close()
+func TestAReceiverThatCanHearNothingIsRefused(t *testing.T) {
 	for filter, want := range map[string]string{
-		`service: "postgres, redis"`:                  "service=postgres, redis matches nothing: a value is one exact name; for several, write a list",
-		`id: "web-*"`:                                 "id=web-* matches nothing",
-		`tag: "a, b"`:                                 "tag=a, b matches nothing",
-		`machine: "db1 slack=https://a/hush"`:         "machine=(hidden) matches nothing",
+		`service: "postgres, redis"`:          "service=postgres, redis matches nothing: a value is one exact name; for several, write a list",
+		`service: "[a;b]"`:                    "if it is a device's, add kind=instance",
+		`service: ["*-db", "web-*"]`:          "service=*-db matches nothing",
+		`id: "web-*", kind: instance`:         "id=web-* matches nothing",
+		`id: "a@b,c@d"`:                       "id=a@b,c@d matches nothing",
+		`id: ".."`:                            "id=.. matches nothing",
+		`namespace: "a b"`:                    "namespace=a b matches nothing",
+		`machine: "db1 slack=https://a/hush"`: "machine=(hidden) matches nothing",
+		`kind: node, namespace: shop`:         "kind=node matches nothing together with this namespace",
+		`kind: [machine, node], service: web`: "kind=machine matches nothing",
+		`tag: "a\tb"`:                         "matches nothing",
+		"tag: " + strings.Repeat("ü", 33):     "ü matches nothing",
+	} {
+		for _, errOut := range checkFilter(t, filter, exit.Usage, exit.Failed) {
+			if _, reason, _ := strings.Cut(errOut, "can hear nothing"); !strings.Contains(reason, want) {
+				t.Errorf("%s: got %s, want %q", filter, errOut, want)
+			}
+		}
+	}
+}
+
+func TestAFilterThatMayMatchIsAtMostAWarning(t *testing.T) {
+	for filter, want := range map[string]string{
+		`service: ["web-*", db]`:                      "service=web-* matches nothing",
+		`service: ["web-*", "Hall 3, north"]`:         "service=Hall 3, north is unlikely to match",
 		`kind: [node, service], service: web`:         "kind=node matches nothing together with this service",
-		`kind: node, namespace: shop`:                 "kind=node matches nothing together with this namespace",
-		`kind: machine, service: web`:                 "kind=machine matches nothing",
-		`service: "web-*"`:                            "service=web-* matches nothing",
-		`id: ".."`:                                    "id=.. matches nothing",
-		`tag: "a\tb"`:                                 "matches nothing",
-		"tag: " + strings.Repeat("ü", 33):             "ü matches nothing",
+		`tag: "a, b"`:                                 "tag=a, b is unlikely to match",
 		`service: postgres redis`:                     "service=postgres redis matches only devices",
+		`service: "hall, north", kind: instance`:      "service=hall, north matches only devices",
+		`id: valve 7`:                                 "",
 		`tag: "a,b"`:                                  "",
 		`kind: node, namespace: [shop, default]`:      "",
 		`service: [a, b], id: "a@b", tag: "Zürich 1"`: "",
 	} {
-		config := `notify: {slack: "` + server.URL + `", ` + filter + "}"
-		_, checked := checkFile(t, 0, config)
-		_, tested := rollcall.Run(t, exit.Done, "server", "--config", clitest.WriteFile(t, config), "--test-notify")
-		for _, errOut := range []string{checked, tested} {
-			if !strings.Contains(errOut, want) || want == "" && strings.Contains(errOut, "matches nothing") {
-				t.Errorf("%s: want %q, got %s", filter, want, errOut)
+		for _, errOut := range checkFilter(t, filter, exit.Done, exit.Done) {
+			if !strings.Contains(errOut, want) || want == "" && strings.Contains(errOut, "match") {
+				t.Errorf("%s: got %s, want %q", filter, errOut, want)
 			}
+		}
+	}
+}
+
+// checkFilter runs --check-config and --test-notify for a receiver with a filter, and returns the errors of each.
+func checkFilter(t *testing.T, filter string, checkCode, testCode int) [2]string {
+	t.Helper()
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer server.Close()
+
+	config := `notify: {slack: "` + server.URL + `", ` + filter + "}"
+	_, checked := checkFile(t, checkCode, config)
+	_, tested := rollcall.Run(t, testCode, "server", "--config", clitest.WriteFile(t, config), "--test-notify")
+	return [2]string{checked, tested}
+}
+
+func TestAPingThatHealthchecksDropsIsAFailure(t *testing.T) {
+	for body, want := range map[string]string{
+		"OK":                  "",
+		"Created":             "",
+		"OK (not found)":      "200 OK: not found; the ping was dropped",
+		"OK (rate limited)\n": "200 OK (rate limited), and dropped the ping",
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(body)) }))
+		t.Cleanup(server.Close)
+
+		code := exit.Failed
+		if want == "" {
+			code = exit.Done
+		}
+		if _, errOut := rollcall.Run(t, code, "server", "--test-notify", "--notify", "ping="+server.URL); !strings.Contains(errOut, want) {
+			t.Errorf("%q: got %s, want %q", body, errOut, want)
 		}
 	}
 }

@@ -7,18 +7,17 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/notify"
 )
 
-// Warnings points out the parts of filters that can never match, and templates and secrets that say nothing.
-// They are no errors, because released versions accept them.
+// Warnings points out the flaws of filters, and templates and secrets that say nothing. See also [CheckFilters].
 func Warnings(specs []Spec) (warnings []string) {
 	for i, s := range specs {
 		warn := func(format string, args ...any) {
 			warnings = append(warnings, fmt.Sprintf("receiver %d: ", i+1)+fmt.Sprintf(format, args...))
 		}
-		for _, dead := range s.deadFilters() {
-			warn("%s", dead.warning)
+		for _, f := range s.flaws() {
+			warn("%s", f.text)
 		}
 		for _, name := range s.all("service") {
-			if isService(name) && !validName.MatchString(name) { // such as "postgres redis"
+			if s.chanceOf("service", name) == possible && !validName.MatchString(name) { // such as "postgres redis"
 				warn("%s matches only devices whose service has exactly that name; %s", Describe([]Spec{{{"service", name}}}, true), adviceList("service"))
 			}
 		}

@@ -118,7 +118,7 @@ func (g *Group) runList(ctx context.Context, list []*Receiver) {
 	defer cancel()
 	g.exportHashes(list)
 
-	withdraw := g.reportDeadFilters(list)
+	withdraw := g.reportFlaws(list)
 	defer withdraw()
 
 	workers := make([]*worker, len(list))
@@ -168,11 +168,15 @@ func (g *Group) supervise(ctx context.Context, list []*Receiver) {
 func (r *Receiver) postPing(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
-	return r.Target.Post(ctx, nil, nil)
+	return r.Target.Ping(ctx)
 }
 
-// SendTest makes one attempt to deliver a test message, or a ping.
+// SendTest makes one attempt to deliver a test message, or a ping. A receiver that can hear nothing gets none,
+// since the message promises alerts.
 func (r *Receiver) SendTest(ctx context.Context, node string) error {
+	if r.isDeaf() {
+		return errors.New("it can hear nothing: " + r.flaw.text)
+	}
 	if r.Format == ping {
 		return r.postPing(ctx)
 	}

@@ -116,7 +116,7 @@ type Receiver struct {
 	described   string // by Describe
 	ownTemplate bool   // its template comes from a file
 
-	deadKey string // see Spec.deadKey
+	flaw flaw // see Spec.worstFlaw
 }
 
 // Parse checks specs and reads their files. Its errors quote no secret.
@@ -171,7 +171,7 @@ func (s Spec) parse() (*Receiver, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Receiver{private: map[string]string{}, described: Describe([]Spec{s}, true), deadKey: s.deadKey()}
+	r := &Receiver{private: map[string]string{}, described: Describe([]Spec{s}, true), flaw: s.worstFlaw()}
 	r.Receiver = notify.Receiver{
 		Name: cmp.Or(s.one("name"), string(format)), Format: format, Timeout: attemptTimeout, RetryPause: time.Second, RefusalPauses: refusalPauses,
 		Uniform: s.one("by-severity") == "false", Resolved: notify.Resolved(s.one("resolved")),

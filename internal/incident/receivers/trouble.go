@@ -48,9 +48,15 @@ func (g *Group) Troubles() map[string]incident.Finding {
 func (w *worker) judge() {
 	old, since := w.trouble, w.failingSince.Load()
 	partial, isPartial := errors.AsType[*notify.PartialError](w.result)
+	isCritical := old.Text != "" && !old.Warning
+
 	switch {
+	case w.isDeaf():
+		broken := isCritical || time.Since(w.startedAt) >= brokenAfter
+		text := "can hear nothing: its key " + w.flaw.key + " never matches; rollcall server --check-config says why"
+		w.trouble = trouble{Finding: incident.Finding{Source: wire.SourceReceiver, Text: text, Warning: !broken}}
 	case since != nil && time.Since(*since) >= pingGrace:
-		broken := w.retried && isRefused(w.result) || time.Since(*since) >= brokenAfter || old.Text != "" && !old.Warning
+		broken := w.retried && isRefused(w.result) || time.Since(*since) >= brokenAfter || isCritical
 		w.trouble = trouble{Finding: incident.Finding{Source: wire.SourceReceiver, Text: "is failing: " + words.Line(w.result.Error(), maxReason), Warning: !broken}}
 	case isPartial:
 		text := "misses recipients: " + words.Line(partial.Reason, maxReason)

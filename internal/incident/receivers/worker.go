@@ -27,7 +27,7 @@ const (
 
 	// A receiver that has failed for pingGrace gets an incident. The pings stop then, or when the incidents are that old.
 	pingGrace = 30 * time.Second
-	pingRetry = 5 * time.Second
+	pingRetry = 15 * time.Second // healthchecks.io may drop more than five pings per minute
 )
 
 var taskSend = failing.Task{
@@ -35,11 +35,12 @@ var taskSend = failing.Task{
 	Cure: "check the receiver and the node's setting notify; rollcall server --test-notify tries them",
 }
 
-// worker serves one receiver. Other goroutines may only read failingSince.
+// worker serves one receiver. Other goroutines may only call keepsFailing.
 type worker struct {
 	*Group
 	Receiver
 	log          *slog.Logger
+	startedAt    time.Time
 	failingSince atomic.Pointer[time.Time] // nil after a success
 
 	term    uint64
@@ -59,7 +60,7 @@ type worker struct {
 }
 
 func (g *Group) newWorker(r *Receiver) *worker {
-	w := &worker{Group: g, Receiver: *r, log: g.Logger.With("receiver", r.Name)}
+	w := &worker{Group: g, Receiver: *r, log: g.Logger.With("receiver", r.Name), startedAt: time.Now()}
 	w.Receiver.Dashboard, w.Grace = g.Dashboard, incident.DefaultGrace
 	if r.Target != nil {
 		w.Target = new(*r.Target)
@@ -195,13 +196,18 @@ func (w *worker) prolong(ctx context.Context) {
 	}
 }
 
+// keepsFailing reports whether the receiver has been unable to get alerts for pingGrace.
+func (w *worker) keepsFailing() bool {
+	since := w.failingSince.Load()
+	if w.isDeaf() {
+		since = &w.startedAt
+	}
+	return w.Format != ping && since != nil && time.Since(*since) >= pingGrace
+}
+
 // ping posts to the URL while alerting works.
 func (w *worker) ping(ctx context.Context, currentAt time.Time, all []*worker) {
-	keepsFailing := func(other *worker) bool {
-		since := other.failingSince.Load()
-		return other.Format != ping && since != nil && time.Since(*since) >= pingGrace
-	}
-	if time.Now().Before(w.pingAt) || time.Since(currentAt) > pingGrace || slices.ContainsFunc(all, keepsFailing) {
+	if time.Now().Before(w.pingAt) || time.Since(currentAt) > pingGrace || slices.ContainsFunc(all, (*worker).keepsFailing) {
 		return
 	}
 	err := w.postPing(ctx)

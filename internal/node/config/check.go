@@ -32,7 +32,7 @@ var (
 	placeholder = regexp.MustCompile(`\$[{(A-Za-z_]|\{\{`)
 )
 
-// Check returns what node.Open would say against the settings, and the entries of lists
+// Check returns what node.Open would say against the settings, and the receivers and entries of lists
 // that can never work. It logs the same warnings, opens no port and writes no file.
 func Check(c Config) error {
 	advertise := c.Advertise
@@ -43,7 +43,7 @@ func Check(c Config) error {
 	if err == nil {
 		_, err = c.LoadCredentials(nil)
 	}
-	return errors.Join(append(c.unusableEntries(), c.checkAuditPath(), err)...)
+	return errors.Join(append(c.unusableEntries(), receivers.CheckFilters(c.Notify), c.checkAuditPath(), err)...)
 }
 
 // CheckStart returns what node.Open would say against the settings. Unlike [Check] it accepts
