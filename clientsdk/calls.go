@@ -240,6 +240,7 @@ type PingOptions struct {
 
 	Schedule    string        // cron expression, in place of TTL
 	TZ          string        // such as Europe/Berlin; default UTC
+	Zones       []string      // without TZ, the zones that Schedule may have; the times of the runs decide
 	Grace       time.Duration // how late a run may be; default wire.DefaultJobGrace
 	MaxDuration time.Duration // of a run; default Grace
 
@@ -288,6 +289,9 @@ func (o *PingOptions) values() url.Values {
 	setParam(v, "address", o.Address)
 	setParam(v, "port", o.Port)
 	setParam(v, "failed", o.Failed)
+	for _, zone := range o.Zones {
+		v.Add("zone", zone)
+	}
 	if o.Reason != "" {
 		v.Set("reason", publicReason(o.Reason))
 	}

@@ -40,7 +40,7 @@ const (
 const (
 	SourceReceiver    = "receiver"    // a receiver of notifications fails; the kind is SubjectNode
 	SourceCertificate = "certificate" // a checked certificate expires soon; the kind is SubjectInstance
-	SourceJob         = "job"         // a job is overdue, and a registered lease has its id; the kind is SubjectJob
+	SourceJob         = "job"         // a job has a Warning, or is overdue while a registered lease has its id; the kind is SubjectJob
 	SourceRelease     = "release"     // a program has never passed its check, so it has no lease; the kind is SubjectInstance
 	SourceMail        = "mail"        // messages fail, are dead letters or have expired unread; the kind is SubjectInstance
 )

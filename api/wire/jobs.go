@@ -17,7 +17,7 @@ const (
 	// PingKeyPrefix begins the text of a ping key.
 	PingKeyPrefix = "rcp_"
 
-	// RunHeartbeatEvery is the time between two heartbeats of a run. After RunHeartbeatTimeout without one, it is hung.
+	// RunHeartbeatEvery is the time between two heartbeats of a run. After RunHeartbeatTimeout without one, it is silent.
 	RunHeartbeatEvery   = 10 * time.Second
 	RunHeartbeatTimeout = 40 * time.Second
 )
@@ -27,6 +27,7 @@ const (
 	RunRunning = "running"
 	RunOK      = "ok"
 	RunFailed  = "failed"
+	RunStopped = "stopped" // it was asked to stop, which is no failure and no success
 	RunMissed  = "missed"  // stands for all runs that were missed in a row
 	RunHung    = "hung"    // it did not end in time, or its heartbeats stopped
 	RunUnknown = "unknown" // a later run ended first, or a restore came before its end
@@ -64,6 +65,8 @@ type Job struct {
 	State   string   `json:"state"` // a failed, hung or late job stays so until a later run succeeds
 	Timing
 	Declared bool `json:"declared,omitempty"`
+	// Warning follows the name of a job whose run is silent, or was stopped and not repeated.
+	Warning string `json:"warning,omitempty"`
 
 	DueAt        Time  `json:"due_at,omitempty"`        // of the next run, or of the first one that a late job has missed
 	RunningSince Time  `json:"running_since,omitempty"` // the start of its oldest run in progress
@@ -101,15 +104,17 @@ type RunReport struct {
 	// Once refuses a start with CodeIDTaken if another run was started with Once for the same time of the
 	// schedule, or if one is in progress. It needs an ID.
 	Once bool `json:"once,omitempty"`
-	// RetryFailed, with Once, grants the run again if it has reported a failure.
+	// RetryFailed, with Once, grants the run again if it has reported a failure or a stop.
 	RetryFailed bool `json:"retry_failed,omitempty"`
 	// Heartbeat says that the run with this ID is in progress, and promises to say so every RunHeartbeatEvery. It
-	// starts a run that is not known.
+	// starts a run that is not known. A run that falls silent is hung.
 	Heartbeat bool `json:"heartbeat,omitempty"`
-	// Alive is a Heartbeat that promises no other. For RunHeartbeatTimeout after it, no success of another run
-	// makes up for this one if it is overdue.
+	// Alive is Heartbeat for a run whose silence is only a warning.
 	Alive bool `json:"alive,omitempty"`
-	// FiredAt, with Once, is when cron started the job, by the job's clock. With it, a delayed request claims the right run.
+	// Stopped ends a run that was asked to stop. Without an ID, it ends a run that has fallen silent.
+	Stopped bool `json:"stopped,omitempty"`
+	// FiredAt is when cron started the job, by the job's clock. With it, a delayed request claims the right run, and
+	// shows the right time zone.
 	FiredAt    Time   `json:"fired_at,omitempty"`
 	Host       string `json:"host,omitempty"`
 	DurationMS int64  `json:"duration_ms,omitempty"` // as the job has measured it

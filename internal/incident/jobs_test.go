@@ -20,10 +20,11 @@ var scriptStart = time.Date(2026, time.November, 18, 12, 0, 0, 0, time.UTC).Unix
 //
 //	90m                       time passes
 //	ok, fail, start, log      a report, with id=, out=, took=, ttl=, cron=, tz=, grace= and max=; _ is a space
-//	                          and service=, tag= and await
+//	                          and service=, tag=, zones= and await
 //	beats 5m                  a heartbeat at once and every 10 s, with id=
-//	lives 5m                  the same with signs of life
+//	lives 5m                  the same for a run that may fall silent
 //	silent 30s                time passes second by second
+//	stop                      the end of a run that was asked to stop; "nostop" is refused
 //	key                       a success with a ping key
 //	plain                     a ping that gives the job no record
 //	wins, loses               a start with once, which cron fired at= that time of the first day, retry and beating
@@ -31,6 +32,8 @@ var scriptStart = time.Date(2026, time.November, 18, 12, 0, 0, 0, time.UTC).Unix
 //	stall 1m                  a time in which the leader does nothing
 //	declare                   with the same options, and tolerate=; undeclare
 //	says TEXT                 a message within 10 s
+//	pages TEXT, warns TEXT    the same, and then the gravest open incident is critical, or a warning
+//	in ZONE                   the zone that the job shows
 //	register                  a registration takes the id; leave ends it
 //	has SERVICE TAG...        the job has them, and so has its lease or end record
 //	is STATE RESULT...        its state and its runs, newest first; "is gone"
@@ -50,9 +53,9 @@ func (c calendar) playStep(i int, step string) {
 		}
 	}
 	switch verb {
-	case "ok", "fail", "start", "log", "plain", "key", "wins", "loses":
+	case "ok", "fail", "start", "log", "plain", "key", "wins", "loses", "stop", "nostop":
 		err := c.report(r)
-		check((err != nil) == (verb == "loses"), err)
+		check((err != nil) == (verb == "loses" || verb == "nostop"), err)
 	case "beats", "lives", "silent":
 		d, _ := time.ParseDuration(strings.Fields(rest)[0])
 		for s := range d/time.Second + 1 {
@@ -90,9 +93,16 @@ func (c calendar) playStep(i int, step string) {
 		c.Act(verb, "backup")
 	case "dismiss":
 		c.MustApply(ledger.Dismiss(wire.Dismissal{At: wire.Time(c.Wall)}, c.Snapshot().Open...))
-	case "says":
+	case "says", "pages", "warns":
 		texts := c.until(c.Wall + 10*second)
 		check(strings.Contains(strings.ReplaceAll(texts, "\n", " "), rest), texts)
+		if verb != "says" {
+			open := c.Snapshot().Open
+			check(len(open) > 0 && (open[0].Severity() == wire.SeverityCritical) == (verb == "pages"), open)
+		}
+	case "in":
+		zone := c.load().Wire(false).TZ
+		check(zone == rest, zone)
 	case "is":
 		got := "gone"
 		for _, j := range new(job.Lister).List(c.View, ns, "", "") {
@@ -114,6 +124,7 @@ func parseReport(verb string, options []string) (r job.Report, x wire.Expectatio
 	r.Once = verb == "wins" || verb == "loses"
 	r.Heartbeat, r.Alive, r.Keyed = verb == "beats", verb == "lives", verb == "key"
 	r.Start, r.Log, r.Plain, r.Ping.Failed = verb == "start" || r.Once || r.Heartbeat || r.Alive, verb == "log", verb == "plain", verb == "fail"
+	r.Stopped = verb == "stop" || verb == "nostop"
 	for _, option := range options {
 		name, value, _ := strings.Cut(strings.ReplaceAll(option, "_", " "), "=")
 		d, _ := time.ParseDuration(value)
@@ -128,6 +139,10 @@ func parseReport(verb string, options []string) (r job.Report, x wire.Expectatio
 			r.AwaitRetry, x.AwaitRetry = true, true
 		case "beating":
 			r.Heartbeat = true
+		case "living":
+			r.Alive = true
+		case "zones":
+			r.Timing.Zones = strings.Split(strings.ReplaceAll(value, " ", "_"), "|")
 		case "retry":
 			r.RetryFailed = true
 		case "out":
@@ -189,7 +204,7 @@ func TestJobs(t *testing.T) {
 		"one that started and ended later does":         `start cron=@daily id=a; 1m; start id=b; fail id=a; says failed; ok id=b; says is ok again`,
 		"a failure without an id is not undone":         `start cron=@daily id=a; 1m; fail; says failed; 1h; ok id=a; 5m; is failed failed ok`,
 		"nor does it hide a run that lives":             `lives 0s cron=@daily max=1m id=a; fail; says failed; lives 1m id=a; ok; lives 1m id=a; is hung ok failed hung`,
-		"an earlier run is no retry":                    `start cron=@daily grace=5m max=2h id=a; 1m; fail await id=b; lives 0s id=a; 5m; says failed`,
+		"an earlier run is no retry":                    `start cron=@daily grace=5m max=2h id=a; 1m; fail await id=b; lives 5m id=a; says failed`,
 		"not even if it succeeds":                       `start cron=@daily grace=5m id=a; 1m; fail await id=b; ok id=a; 5m; says failed`,
 		"a clock that is set back delays no recovery":   `outage 24h; fail cron=@daily; says failed; outage -24h; ok; is ok ok failed`,
 		"any success ends an eviction":                  `start cron=@daily id=a; 1m; evict; says evicted; ok id=a; says is ok again`,
@@ -202,7 +217,6 @@ func TestJobs(t *testing.T) {
 		"a success counts once the stuck run is gone":   `lives 1m cron=@daily max=1m id=a; says has not finished; ok; silent 29s; says is ok again; is ok ok hung`,
 		"unless the stuck run has outlived it":          `lives 1m cron=@daily max=1m id=a; says has not finished; ok; lives 0s id=a; 1h; is hung ok hung; ok; says is ok again`,
 		"a stuck run that was cut off is hung again":    `lives 1m cron=@daily max=1m id=a; says has not finished; 5m; ok; says is ok again; 2m; lives 0s id=a; says has not finished`,
-		"signs of life may stop without an alert":       `start cron=@daily max=2h id=a; lives 1m id=a; 1h; is running running; ok id=a`,
 		"and a run that was killed yields to its retry": `start cron=@daily max=2h id=a; lives 1m id=a; start id=b; ok id=b; 5h; is ok ok unknown`,
 
 		"a killed run is hung within a minute":              `start cron=@daily max=2h id=a; beats 5m id=a; silent 39s; says has sent no heartbeat for 4; 5h; is hung hung`,

@@ -15,7 +15,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// The script of overlapping runs counts in ticks, which are the time between two signs of life.
+// The script of overlapping runs counts in ticks, which are the time between two heartbeats.
 const (
 	tickMS       = 10 * second
 	longestTicks = 12

@@ -79,6 +79,8 @@ func (in *Incident) condition() (state, detail string) {
 		return thing.Failing, ""
 	case in.Finding.Mail != nil && in.Healthy == 0:
 		return in.Finding.Mail.state(), ""
+	case in.Finding.Source == wire.SourceJob && in.Finding.Warning && in.Healthy == 0:
+		return thing.Degraded, ""
 	case in.Finding.Source != "" && in.Healthy == 0:
 		return cmp.Or(findingStates[in.Finding.Source], thing.Failing), ""
 	case in.IsLooping() && kind == wire.SubjectService:

@@ -2,6 +2,8 @@ package job
 
 import (
 	"cmp"
+	"slices"
+	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 )
@@ -12,32 +14,53 @@ const fireSlackMS = 10_000
 // claim takes the run that cron has fired, unless another machine has it or may still be at work. It prefers
 // the job's own schedule, so that a declaration cannot stop runs.
 func (j *Job) claim(start *Report) error {
-	t := j.timing()
+	t, schedules := j.timing(), j.schedules()
 	if j.Own.Schedule != "" {
 		t.Schedule, t.TZ = j.Own.Schedule, cmp.Or(j.Own.TZ, t.TZ)
+		schedules = schedulesOf(t, j.OtherZones)
 	}
-	s := scheduleOf(t)
-	if s == nil {
+	if schedules == nil {
 		return invalid("once", "the job needs a schedule, which says what counts as the same run")
 	}
-	at := s.onTime(j.now.Time())
+
+	at := schedules[0].onTime(j.now.Time())
 	if start.FiredAt != 0 {
 		at = min(start.FiredAt+fireSlackMS, j.now+wire.Time(maxEarly.Milliseconds())).Time()
 	}
-	until := wire.Time(s.next(at).UnixMilli())
+	until := j.claimEnd(schedules, at)
 	taken := until == j.ClaimedUntil || t.Schedule == j.Claimed && at.Before(j.ClaimedUntil.Time())
 	// holder has the latest claim. busy may still be at work. other is the run that a refusal names.
 	holder := j.newest(func(r *run) bool { return r.ID != "" && r.ID == j.ClaimedBy })
-	busy := j.newest(func(r *run) bool {
-		return (r.isRunning() || r == holder && (r.Result == wire.RunUnknown || j.isSilent(r))) && j.hangsAt(r) > j.now
-	})
+	busy := j.newest(j.blocksOnce)
 	other := cmp.Or(busy, j.newest(func(r *run) bool { return r == holder || r.Result == wire.RunOK }), &run{})
-	repeats := start.RetryFailed && until == j.ClaimedUntil && other.Result == wire.RunFailed && start.ID != other.ID
+	isUndone := other.Result == wire.RunFailed || other.Result == wire.RunStopped
+	repeats := start.RetryFailed && until == j.ClaimedUntil && isUndone && start.ID != other.ID
 	if busy == nil && (!taken || repeats) {
 		j.Claimed, j.ClaimedUntil, j.ClaimedBy = t.Schedule, until, start.ID
 		return nil
 	}
 	return j.refuseClaim(start, other, taken)
+}
+
+// claimEnd returns the next time of the schedule after a start. Of several zones it takes the earliest time, so that
+// no claim takes a later run, unless one of them makes the start a repetition of the latest claim.
+func (j *Job) claimEnd(schedules []*schedule, at time.Time) wire.Time {
+	var ends []wire.Time
+	for _, s := range schedules {
+		ends = append(ends, wire.Time(s.next(at).UnixMilli()))
+	}
+
+	if slices.Contains(ends, j.ClaimedUntil) {
+		return j.ClaimedUntil
+	}
+	return slices.Min(ends)
+}
+
+// blocksOnce reports whether a run may still be at work, so that no run with Once starts.
+func (j *Job) blocksOnce(r *run) bool {
+	holdsClaim := r.ID != "" && r.ID == j.ClaimedBy
+	mayLive := r.isRunning() || holdsClaim && (r.Result == wire.RunUnknown || j.isHungBySilence(r))
+	return mayLive && j.hangsAt(r) > j.now
 }
 
 // refuseClaim returns the problem for a start that another run keeps from running. sameTime says that both are
@@ -63,8 +86,8 @@ func (j *Job) refuseClaim(start *Report, other *run, sameTime bool) *wire.Proble
 	case wire.RunOK: // a machine that is merely slow has nothing to report
 		failed := j.newest((*run).hasFailedOrHung)
 		p.Retry = late && sameHost || failed != nil && j.dueAfterEarlyRun(failed.began()) == j.ClaimedUntil
-	case wire.RunRunning: // a skipped start is silent while the other run sends signs of life
-		p.Retry = late && (sameTime && sameHost || j.hasMissedSignOfLife(other))
+	case wire.RunRunning: // a skipped start is silent while the other run sends heartbeats
+		p.Retry = late && (sameTime && sameHost || j.hasMissedHeartbeat(other))
 	default:
 		p.Retry = other.Result != ""
 	}

@@ -40,10 +40,11 @@ func (j *Job) retime(declared *wire.Timing, own wire.Timing) {
 		if j.Due += wire.Time(t.TTLMS - before.TTLMS); t.TTLMS == 0 || before.TTLMS == 0 || j.Due <= j.now { // or else the last run still counts
 			j.Due = j.dueAfter(j.now)
 		}
-		if last := j.newest((*run).hasEnded); last != nil && t.Schedule != "" { // it may have been early for the coming run
+		if last := j.newest((*run).hasResult); last != nil && t.Schedule != "" { // it may have been early for the coming run
 			j.Due = max(j.Due, j.dueAfterEarlyRun(last.EndedAt))
 		}
 		j.exists, j.Misses = true, 0
+		j.forgetDueTimes()
 	}
 }
 
@@ -52,17 +53,19 @@ func scheduleOf(t wire.Timing) *schedule {
 	if t.Schedule == "" {
 		return nil
 	}
-	zone, _ := parseZone(t.TZ)
-	s, _ := parseSchedule(t.Schedule, cmp.Or(zone, time.UTC))
+	s, _ := parseSchedule(t.Schedule, cmp.Or(loadZone(t.TZ), time.UTC))
 	return s
 }
 
 // dueAfter returns when the first run after a time is due.
-func (j *Job) dueAfter(t wire.Time) wire.Time {
-	if s := scheduleOf(j.timing()); s != nil {
-		return wire.Time(s.next(t.Time()).UnixMilli())
+func (j *Job) dueAfter(t wire.Time) wire.Time { return j.dueBy(t, (*schedule).next) }
+
+// dueBy returns the latest time that next finds after t in any zone of the job, or else the end of a TTL from t on.
+func (j *Job) dueBy(t wire.Time, next func(*schedule, time.Time) time.Time) (due wire.Time) {
+	for _, s := range j.schedules() {
+		due = max(due, wire.Time(next(s, t.Time()).UnixMilli()))
 	}
-	return t + wire.Time(cmp.Or(j.timing().TTLMS, wire.DefaultPingTTL.Milliseconds()))
+	return cmp.Or(due, t+wire.Time(cmp.Or(j.timing().TTLMS, wire.DefaultPingTTL.Milliseconds())))
 }
 
 // dueAfterRun returns when the next run is due, after one at a time. A run that is expected at that
@@ -75,10 +78,7 @@ func (j *Job) dueAfterRun(t wire.Time) wire.Time {
 }
 
 func (j *Job) dueAfterEarlyRun(t wire.Time) wire.Time {
-	if s := scheduleOf(j.timing()); s != nil {
-		return wire.Time(s.next(s.onTime(t.Time())).UnixMilli())
-	}
-	return j.dueAfter(t)
+	return j.dueBy(t, func(s *schedule, t time.Time) time.Time { return s.next(s.onTime(t)) })
 }
 
 func (j *Job) grace() wire.Time { return wire.Time(j.timing().GraceMS) }
@@ -89,6 +89,8 @@ func (j *Job) runLimit() wire.Time { return cmp.Or(wire.Time(j.timing().MaxDurat
 func (j *Job) hangsAt(r *run) wire.Time {
 	at := r.StartedAt + cmp.Or(j.runLimit(), wire.Time(j.timing().TTLMS))
 	switch {
+	case r.MayFallSilent && j.hasOnlyForeignGrace():
+		return max(at, r.DueBefore+j.grace())
 	case j.runLimit() > 0 || !r.isRunning():
 		return at
 	case r.heardAt != 0: // the successes of other runs move Due
@@ -97,10 +99,21 @@ func (j *Job) hangsAt(r *run) wire.Time {
 	return j.Due
 }
 
+// hasOnlyForeignGrace reports whether the limit of a run would be a grace that the job's own reports do not name. Such
+// a grace extends a TTL, so a wrapped run may use the rest of both.
+func (j *Job) hasOnlyForeignGrace() bool {
+	t := j.timing()
+	return t.TTLMS > 0 && t.GraceMS > 0 && t.MaxDurationMS == 0 && j.Own.GraceMS == 0
+}
+
 // markHung records that a run has taken too long.
 func (j *Job) markHung(r *run, at wire.Time) {
 	r.Result, r.EndedAt, r.Standing = wire.RunHung, at, reported
-	r.Reason = fmt.Sprintf("started at %s%s, and has not finished after %s", j.format(r.StartedAt), r.onHost(), words.Milliseconds(int64(cmp.Or(j.runLimit(), at-r.StartedAt))))
+	took := at - r.StartedAt
+	if j.runLimit() > 0 {
+		took = j.hangsAt(r) - r.StartedAt
+	}
+	r.Reason = fmt.Sprintf("started at %s%s, and has not finished after %s", j.format(r.StartedAt), r.onHost(), words.Milliseconds(int64(took)))
 }
 
 // deadline returns from when on the job is late or hung. While it runs, it misses no run.
@@ -190,6 +203,6 @@ func (j *Job) isDisplaced() bool {
 
 // format returns a time as the job's own clock shows it.
 func (j *Job) format(t wire.Time) string {
-	zone, _ := parseZone(j.timing().TZ)
+	zone := loadZone(j.timing().TZ)
 	return t.Time().In(cmp.Or(zone, time.UTC)).Format(time.DateTime + " MST")
 }

@@ -9,13 +9,13 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
-// A sign of life is a heartbeat without the promise of another. The time of each run's last one is stored
-// apart from the job's record. So it writes a few bytes, and makes no event.
+// The time of each run's last heartbeat is stored apart from the job's record. So a heartbeat writes a few bytes,
+// and makes no event.
 
 func (r *record) encodeHeartbeats() string {
 	heard := map[string]int64{}
 	for _, run := range r.Runs {
-		if run.isRunning() && run.heardAt != 0 || run.isStuck() {
+		if run.heardAt != 0 && r.watchesHeartbeats(run) {
 			heard[run.ID] = run.heardAt
 		}
 	}
@@ -24,6 +24,12 @@ func (r *record) encodeHeartbeats() string {
 	}
 	text, _ := json.Marshal(heard) // never fails
 	return string(text)
+}
+
+// watchesHeartbeats reports whether it matters if a run still lives.
+func (r *record) watchesHeartbeats(run *run) bool {
+	holdsClaim := run.Result == wire.RunUnknown && run.ID == r.ClaimedBy
+	return run.isRunning() || run.Result == wire.RunHung || holdsClaim
 }
 
 func (r *record) decodeHeartbeats(value string) {
@@ -36,13 +42,13 @@ func (r *record) decodeHeartbeats(value string) {
 	}
 }
 
-// isSilent reports whether a run is hung only because its heartbeats have stopped, so that it may still be at work.
-func (j *Job) isSilent(r *run) bool {
+// isHungBySilence reports whether a run is hung only because its heartbeats have stopped, so that it may still be at work.
+func (j *Job) isHungBySilence(r *run) bool {
 	return r.Result == wire.RunHung && r.StateBefore != "" && j.hangsAt(r) > j.now
 }
 
-// hasMissedSignOfLife reports whether a run in progress may have been killed. It allows for half an interval of delay.
-func (j *Job) hasMissedSignOfLife(r *run) bool {
+// hasMissedHeartbeat reports whether a run in progress may have been killed. It allows for half an interval of delay.
+func (j *Job) hasMissedHeartbeat(r *run) bool {
 	silentMS := int64(j.now - r.StartedAt)
 	if r.heardAt != 0 {
 		silentMS = j.clusterMS - r.heardAt
@@ -52,25 +58,27 @@ func (j *Job) hasMissedSignOfLife(r *run) bool {
 
 // hear notes that a run lives now.
 func (j *Job) hear(r *run, mayFallSilent bool) {
-	r.heardAt, r.MayFallSilent = max(1, j.clusterMS), mayFallSilent // cluster time begins at 0
+	r.heardAt = max(1, j.clusterMS) // cluster time begins at 0
+	r.MayFallSilent, r.SilentSince = mayFallSilent, 0
 }
 
 // beat notes that a run is in progress, and corrects a record that has given it up.
 func (j *Job) beat(r *run, mayFallSilent bool) {
-	if r.hasEnded() {
+	wasFreed := r.Result == wire.RunStopped && r.Reason == freedReason
+	if r.hasEnded() && !wasFreed {
 		return
 	}
 	j.hear(r, mayFallSilent)
 
 	switch {
-	case j.isSilent(r):
+	case j.isHungBySilence(r):
 		for _, later := range j.Runs[:slices.Index(j.Runs, r)] {
 			if later.Result == wire.RunMissed { // no run was due, since this one was in progress
 				later.Standing = cleared
 			}
 		}
 		j.revive(r)
-	case r.Result == wire.RunUnknown, r.isStuck() && r.Standing == cleared && !j.inTrouble() && !j.IsPaused():
+	case wasFreed, r.Result == wire.RunUnknown, r.isStuck() && r.Standing == cleared && !j.inTrouble() && !j.IsPaused():
 		j.revive(r)
 	case r.isStuck() && r.Standing == cleared && j.inTrouble():
 		j.count(r)
@@ -99,7 +107,7 @@ func (j *Job) raiseIfOverdue(r *run) {
 	}
 }
 
-// giveUpSilent notes which runs are no longer known to live. Those that have promised heartbeats are hung.
+// giveUpSilent notes which runs are no longer known to live. Each is hung, unless it may fall silent.
 func (j *Job) giveUpSilent(hasExpired func(heardAt int64) bool) {
 	for _, r := range slices.Backward(j.Runs) {
 		if r.heardAt == 0 || !hasExpired(r.heardAt) {
@@ -109,19 +117,29 @@ func (j *Job) giveUpSilent(hasExpired func(heardAt int64) bool) {
 		r.heardAt = 0
 
 		switch {
-		case r.Overtaken: // it was gone before that success ended
-			r.Standing, r.Overtaken = cleared, false
-			j.settle()
+		case r.Overtaken:
+			j.clearOvertaken(r)
 		case r.isRunning() && !r.MayFallSilent:
 			j.markSilent(r, silentMS)
+		default:
+			r.SilentSince = j.now - wire.Time(silentMS)
 		}
 	}
+}
+
+// clearOvertaken clears a stuck run that is gone, and was not heard from after a later success.
+func (j *Job) clearOvertaken(r *run) {
+	r.Standing, r.Overtaken = cleared, false
+	j.settle()
 }
 
 // markSilent records a run whose heartbeats have stopped as hung.
 func (j *Job) markSilent(r *run, silentMS int64) {
 	r.Result, r.EndedAt, r.StateBefore = wire.RunHung, j.now, j.State
 	r.Reason = fmt.Sprintf("started at %s%s, and has sent no heartbeat for %s", j.format(r.StartedAt), r.onHost(), words.Milliseconds(silentMS))
+	if advised := r.Reason + j.adviseOnBlock(r); wire.FitReason(advised) == advised {
+		r.Reason = advised
+	}
 	if j.Due <= j.now {
 		j.Due = j.dueAfter(j.now)
 	}

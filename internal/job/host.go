@@ -97,7 +97,7 @@ func (j *Job) usualHost() string {
 	var hosts []string // newest first, without repetitions in a row
 	for _, r := range j.Runs {
 		switch {
-		case r.Result == wire.RunMissed || r.Result == wire.RunLog:
+		case !r.hasRun():
 		case j.Claimed != "" && r.ID == j.ClaimedBy:
 			return ""
 		case len(hosts) > 0 && hosts[len(hosts)-1] == r.host():

@@ -102,6 +102,24 @@ func TestHeartbeatIsSmallAndMakesNoEvent(t *testing.T) {
 	}
 }
 
+func TestWrappedRunsWithinATTLMakeNoEvents(t *testing.T) {
+	r := newReplica()
+	run := func(id string) {
+		r.Advance(55_000)
+		r.apply(0, r.plan(t, "job", Report{RunReport: wire.RunReport{ID: id, Host: "db1", Start: true, Alive: true}}))
+		r.Advance(5000)
+		r.apply(0, r.plan(t, "job", Report{RunReport: wire.RunReport{ID: id, Host: "db1", DurationMS: 5000}}))
+	}
+	run("a")
+	before := r.Replica.Revision()
+
+	run("b")
+	run("c")
+	if events := r.Replica.Revision() - before; events != 0 {
+		t.Errorf("got %d events, want none", events)
+	}
+}
+
 // BenchmarkFullNamespace has MaxJobsPerNS jobs, each with all its runs and their output.
 func BenchmarkFullNamespace(b *testing.B) {
 	r := newReplica()

@@ -82,8 +82,9 @@ func (l *Lister) load(view ledger.View, ns string, ids []string, prefix string) 
 		}
 
 		if j := Load(view, ns, id); j.exists {
-			if jobs = append(jobs, j.Wire(false)); j.basis == now.basis && j.basis.stored != "" && !j.foreign {
-				known[id] = listed{now, jobs[len(jobs)-1]} // any other job also depends on the time, or on renewals
+			jobs = append(jobs, j.Wire(false))
+			if j.basis == now.basis && j.dependsOnlyOnBasis() {
+				known[id] = listed{now, jobs[len(jobs)-1]}
 			}
 		}
 		runtime.Gosched() // renewals go first
@@ -98,6 +99,11 @@ func (l *Lister) load(view ledger.View, ns string, ids []string, prefix string) 
 		l.known[ns] = known
 	}
 	return jobs
+}
+
+// dependsOnlyOnBasis reports whether a list shows the job the same as time passes, and as its lease is renewed.
+func (j *Job) dependsOnlyOnBasis() bool {
+	return j.basis.stored != "" && !j.foreign && j.warning().changesAt == 0
 }
 
 // List returns the jobs of a namespace whose ids have a prefix, by state and then by id. A service, unless

@@ -31,6 +31,7 @@ func (j *Job) Resume() {
 	j.State = wire.JobWaiting
 	j.Misses = 0
 	j.Due = j.dueAfter(j.now)
+	j.forgetDueTimes()
 	for _, run := range j.Runs {
 		if run.isRunning() && run.StartedAt+j.runLimit() <= j.now {
 			run.Result = wire.RunUnknown

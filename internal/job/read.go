@@ -25,6 +25,7 @@ func (j *Job) Wire(withRuns bool) wire.Job {
 	if j.IsPaused() {
 		w.RetryUntil = 0
 	}
+	w.Warning = j.warning().text
 	if j.isDisplaced() && !j.inTrouble() {
 		w.State = wire.JobLate
 	}
@@ -42,7 +43,7 @@ func (j *Job) Wire(withRuns bool) wire.Job {
 		w.SucceededAt = success.EndedAt
 	}
 	for _, r := range j.Runs {
-		if w.LastRun == nil && r.hasEndedOrHung() {
+		if w.LastRun == nil && r.hasResultOrHung() {
 			w.LastRun = new(r.Run)
 			w.LastRun.Output = ""
 		}

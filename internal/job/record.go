@@ -26,6 +26,9 @@ type record struct {
 	// NamesTTL says that a ping has set the TTL, which may equal the default.
 	NamesTTL bool `json:"names_ttl,omitempty"`
 
+	// OtherZones are the zones besides Own.TZ that its own schedule may have. See zones.go.
+	OtherZones []string `json:"other_zones,omitempty"`
+
 	Labels         *labels `json:"labels,omitempty"` // from its pings; nil in format 4, where only the lease has them
 	DeclaredLabels labels  `json:"declared_labels,omitzero"`
 
@@ -45,6 +48,9 @@ type record struct {
 	TTL     uint32 `json:"ttl,omitempty"`
 
 	RetryUntil wire.Time `json:"retry_until,omitempty"` // a failed attempt is reported then, unless a retry is in progress
+
+	// ExcusedDue is when the stopped run was due that no result has followed yet. See stop.go.
+	ExcusedDue wire.Time `json:"excused_due,omitempty"`
 
 	// The latest start with Once has taken all runs of the schedule Claimed that are due before ClaimedUntil.
 	Claimed      string    `json:"claimed,omitempty"`
@@ -71,11 +77,15 @@ type run struct {
 	// Guessed says that its failure came without an id, and so may be another run's.
 	Guessed bool `json:"guessed,omitempty"`
 
-	// heardAt is the cluster time of its last heartbeat or sign of life. It is 0 unless the run is known to live.
+	// DueBefore is when a run was due as this one started. It is 0 once a result has made it needless.
+	DueBefore wire.Time `json:"due_before,omitempty"`
+
+	// heardAt is the cluster time of its last heartbeat. It is 0 unless the run is known to live.
 	heardAt int64
-	// MayFallSilent says that it sends signs of life, and has promised no heartbeats.
-	MayFallSilent bool `json:"may_fall_silent,omitempty"`
-	// StateBefore is empty unless its heartbeats have stopped. Earlier releases restore this state when they resume.
+	// MayFallSilent says that the end of its heartbeats is only a warning. SilentSince is then the time of the last one.
+	MayFallSilent bool      `json:"may_fall_silent,omitempty"`
+	SilentSince   wire.Time `json:"silent_since,omitempty"`
+	// StateBefore is empty unless it is hung because its heartbeats have stopped. Earlier releases restore this state when they resume.
 	StateBefore string `json:"state_before,omitempty"`
 	// Overtaken says that a later run has succeeded since this stuck run was last heard from. Outlived counts
 	// how often it was heard from after such a success, up to the job's tolerance.
@@ -100,9 +110,14 @@ func (r *record) labels() labels {
 
 func (r *run) isRunning() bool { return r.Result == wire.RunRunning }
 
-func (r *run) hasEnded() bool { return r.Result == wire.RunOK || r.Result == wire.RunFailed }
+// hasRun reports whether an entry is a run that has started or ended.
+func (r *run) hasRun() bool { return r.Result != wire.RunMissed && r.Result != wire.RunLog }
 
-func (r *run) hasEndedOrHung() bool { return r.hasEnded() || r.Result == wire.RunHung }
+func (r *run) hasResult() bool { return r.Result == wire.RunOK || r.Result == wire.RunFailed }
+
+func (r *run) hasEnded() bool { return r.hasResult() || r.Result == wire.RunStopped }
+
+func (r *run) hasResultOrHung() bool { return r.hasResult() || r.Result == wire.RunHung }
 
 func (r *run) hasFailedOrHung() bool { return r.Result == wire.RunFailed || r.Result == wire.RunHung }
 
@@ -185,7 +200,7 @@ func (r *record) trim() {
 	failed := r.newest(func(run *run) bool { return run.Result == wire.RunFailed })
 	spared := []*run{r.oldestRunning(), failed, youngest, r.cause(), r.lastSuccess()}
 	for _, known := range r.Runs {
-		if known.isStuck() && len(spared) < maxRuns/2 { // a sign of life brings any other back
+		if known.isStuck() && len(spared) < maxRuns/2 { // a heartbeat brings any other back
 			spared = append(spared, known)
 		}
 	}

@@ -28,8 +28,13 @@ type Report struct {
 	AwaitRetry bool
 }
 
-// showsLife reports whether a report is a heartbeat or a sign of life.
-func (r *Report) showsLife() bool { return r.Heartbeat || r.Alive }
+// isHeartbeat reports whether a report says that its run is in progress, and will say so again.
+func (r *Report) isHeartbeat() bool { return r.Heartbeat || r.Alive }
+
+// isWrapped reports whether only a wrapper, which knows how long its run has taken, sends such a report.
+func (r *Report) isWrapped() bool { return r.isHeartbeat() || r.Stopped }
+
+func (r *Report) isSuccess() bool { return !r.Start && !r.Log && !r.Stopped && !r.Ping.Failed }
 
 // Report applies a report. Its error is a *wire.Problem. maxTTL limits a changed timing.
 func (j *Job) Report(r Report, maxTTL time.Duration) error {
@@ -39,34 +44,56 @@ func (j *Job) Report(r Report, maxTTL time.Duration) error {
 	}
 	defer j.nameHost(r.ID, hostIn(r.Ping.Meta.Set))
 	run := j.runFor(&r)
-	if run != nil && run.Guessed && !r.Once && (r.showsLife() || !r.Start && !r.Log && !r.Ping.Failed) {
+	if run != nil && run.Guessed && !r.Once && (r.isHeartbeat() || r.isSuccess()) {
 		j.detachFailure(run)
 	}
-	if r.showsLife() && run != nil && (!r.Once || run.isRunning()) { // the parameters of an old run must not undo those of a newer one
+	if r.isHeartbeat() && run != nil && (!r.Once || run.isRunning()) { // the parameters of an old run must not undo those of a newer one
 		j.beat(run, r.Alive)
 		return nil
 	}
-	own := r.Timing.applyTo(j.Own, int64(r.Ping.TTL))
-	if own.Schedule == "" {
-		own.TTLMS = cmp.Or(own.TTLMS, int64(r.Ping.DefaultTTL))
+	if err := j.takeTiming(&r, run, maxTTL); err != nil {
+		return err
 	}
-	if own != j.Own {
-		if field, err := CheckTiming(own, maxTTL, j.now.Time()); err != nil {
-			return invalid(field, err.Error())
-		}
-	}
-	j.Keyed, j.Heard = j.Keyed || r.Keyed && !j.Heard, true
-	j.NamesTTL = j.NamesTTL || r.Ping.TTL != 0
-	j.retime(j.Declared, own)
 	j.Labels = &labels{*cmp.Or(r.Ping.Service, &j.Labels.Service), *cmp.Or(r.Ping.Tags, &j.Labels.Tags)}
 	switch {
 	case r.Log:
 		j.log(&r, run)
+	case r.Stopped:
+		return j.stop(&r, run)
 	case r.Start:
 		return j.start(&r, run)
 	default:
 		j.end(&r, run)
 	}
+	return nil
+}
+
+// takeTiming applies the timing of a report. known is its run, or nil.
+func (j *Job) takeTiming(r *Report, known *run, maxTTL time.Duration) error {
+	own := r.Timing.applyTo(j.Own, int64(r.Ping.TTL))
+	if own.Schedule == "" {
+		own.TTLMS = cmp.Or(own.TTLMS, int64(r.Ping.DefaultTTL))
+	}
+
+	if own != j.Own {
+		given := own
+		given.TZ = *cmp.Or(r.Timing.TZ, new("")) // a chosen zone need not have a name
+		if field, err := CheckTiming(given, maxTTL, j.now.Time()); err != nil {
+			return invalid(field, err.Error())
+		}
+	}
+
+	switch {
+	case r.Timing.TZ != nil || ZoneOf(own.Schedule) != "":
+		j.OtherZones = nil
+	case r.Timing.Schedule != nil && own.Schedule != "" && len(r.Timing.Zones) > 0:
+		if zones := j.chooseZones(r, own, known); len(zones) > 0 {
+			own.TZ, j.OtherZones = zones[0], zones[1:]
+		}
+	}
+
+	j.Keyed, j.Heard = j.Keyed || r.Keyed && !j.Heard, true
+	j.retime(j.Declared, own)
 	return nil
 }
 
@@ -81,8 +108,8 @@ func (j *Job) runFor(r *Report) *run {
 	return j.newest(func(known *run) bool {
 		switch {
 		case known.ID != r.ID:
-			return r.ID == "" && !r.Start && j.awaitsResult(known, r.Ping.Failed)
-		case r.showsLife(), known.Guessed && !r.Start:
+			return r.ID == "" && !r.Start && j.awaitsResult(known, r)
+		case r.isHeartbeat(), known.Guessed && !r.Start:
 			return true
 		case known.Result == wire.RunUnknown:
 			return r.ID != "" && !r.Start
@@ -96,14 +123,14 @@ func (j *Job) runFor(r *Report) *run {
 }
 
 // awaitsResult reports whether a result without an id can belong to a run that has one.
-func (j *Job) awaitsResult(known *run, failed bool) bool {
+func (j *Job) awaitsResult(known *run, r *Report) bool {
 	switch {
 	case known.isRunning():
-		return failed || known.heardAt == 0
-	case failed && known.ID == j.ClaimedBy: // an operator or a supervisor frees the claim
+		return r.Ping.Failed || known.heardAt == 0
+	case (r.Ping.Failed || r.Stopped) && known.ID == j.ClaimedBy: // an operator or a supervisor frees the claim
 		return !known.hasEnded() && j.now < max(j.ClaimedUntil, j.hangsAt(known))
 	}
-	return j.isSilent(known) && known == j.newest((*run).hasEndedOrHung)
+	return j.isHungBySilence(known) && known == j.newest((*run).hasResultOrHung)
 }
 
 // detachFailure is for a run that has outlived the failure that it was given. That failure becomes a run of its own.
@@ -138,22 +165,45 @@ func (j *Job) start(r *Report, known *run) error {
 			return err
 		}
 	}
-	idle, run := j.oldestRunning() == nil, j.add(wire.Run{ID: r.ID, Result: wire.RunRunning, Host: r.Host, StartedAt: j.now})
-	if run.addOutput(r.Output); r.showsLife() { // the start and earlier heartbeats may have been lost
-		run.StartedAt = j.now - wire.Time(r.DurationMS)
-		j.hear(run, r.Alive)
-	}
-	j.allowRetry(r, run, run.StartedAt)
-	if j.Misses = 0; j.runLimit() > 0 || !j.Leased && idle {
-		j.Due = j.dueAfterRun(run.StartedAt)
-	}
-	if !j.inTrouble() && !j.IsPaused() { // a start is no recovery
-		j.ping, j.leaves = &r.Ping, false
-	}
-	if r.showsLife() {
+
+	run := j.begin(r)
+	if r.isHeartbeat() {
 		j.raiseIfOverdue(run)
 	}
 	return nil
+}
+
+// begin adds the run of a report as in progress.
+func (j *Job) begin(r *Report) *run {
+	idle := j.oldestRunning() == nil
+	run := j.add(wire.Run{ID: r.ID, Result: wire.RunRunning, Host: r.Host, StartedAt: j.now})
+	run.addOutput(r.Output)
+	if r.isWrapped() { // the start and earlier heartbeats may have been lost
+		run.StartedAt = j.now - wire.Time(r.DurationMS)
+	}
+	if r.isHeartbeat() {
+		j.hear(run, r.Alive)
+	}
+	j.allowRetry(r, run, run.StartedAt)
+
+	if !j.IsPaused() {
+		run.DueBefore = j.Due
+	}
+	if j.Misses = 0; j.runLimit() > 0 || !j.Leased && idle {
+		j.Due = j.dueAfterRun(run.StartedAt)
+	}
+
+	if !j.inTrouble() && !j.IsPaused() && !j.leaseSuits(r) { // a start is no recovery
+		j.ping, j.leaves = &r.Ping, false
+	}
+	return run
+}
+
+// leaseSuits reports whether a wrapped run can start without a change of the lease. A ping would shorten its TTL, and
+// the result would restore it, so a frequent job would fill the history with events.
+func (j *Job) leaseSuits(r *Report) bool {
+	sameHost := hostIn(j.leaseMeta) == cmp.Or(hostIn(r.Ping.Meta.Set), r.Host)
+	return r.isWrapped() && j.Leased && j.deadline() == j.Deadline && sameHost
 }
 
 func (j *Job) end(r *Report, run *run) {
@@ -219,10 +269,11 @@ func (j *Job) recordResult(r *Report, run *run, result string) *run {
 		if earlier.isRunning() && earlier.heardAt != 0 { // after a failover, the leader may not have reported it yet
 			j.raiseIfOverdue(earlier)
 		}
-		if earlier.isRunning() && earlier.StartedAt <= began { // it was probably killed; if not, a sign of life or its result corrects this
+		if earlier.isRunning() && earlier.StartedAt <= began { // it was probably killed; if not, a heartbeat or its result corrects this
 			earlier.Result = wire.RunUnknown
 		}
 	}
+	run.DueBefore, j.ExcusedDue = 0, 0
 	j.Due, j.Misses = max(min(j.Due, j.dueAfterEarlyRun(j.now)), j.dueAfter(j.now)), 0
 	return run
 }

@@ -41,7 +41,7 @@ func (j *Job) predatesOrigin() bool {
 // as bad still stand, since no success is known.
 func (j *Job) resumeAfterRestore() {
 	for _, r := range j.Runs {
-		if r.isRunning() { // a sign of life or its result corrects this
+		if r.isRunning() { // a heartbeat or its result corrects this
 			r.Result, r.Reason, r.heardAt = wire.RunUnknown, restoredReason, 0
 		}
 		if r.isAwaiting() { // its retry may have succeeded

@@ -35,14 +35,14 @@ func TestRefusedClaimSaysWhetherItIsARetry(t *testing.T) {
 		host    string
 		afterMS int64
 		ends    bool
-		lives   bool // the run has just sent a sign of life
+		lives   bool // the run has just sent a heartbeat
 		retry   bool
 	}{
 		"the loser of a race":                 {host: "b", afterMS: 500},
 		"a retry of a run without a result":   {host: "b", afterMS: 20_000, retry: true},
 		"a slow machine after a success":      {host: "b", afterMS: 20_000, ends: true},
 		"a slow machine during the run":       {host: "b", afterMS: 20_000, lives: true},
-		"also before the first sign arrives":  {host: "b", afterMS: 11_000},
+		"also before the next beat arrives":   {host: "b", afterMS: 11_000},
 		"the same machine during the run":     {host: "a", afterMS: 20_000, lives: true, retry: true},
 		"the same machine after a success":    {host: "a", afterMS: 20_000, ends: true, retry: true},
 		"the same machine, which gets the id": {host: "a", afterMS: 500},
@@ -62,19 +62,5 @@ func TestRefusedClaimSaysWhetherItIsARetry(t *testing.T) {
 		if p == nil || p.Retry != c.retry || (p.RunID == "first") != (c.host == "a") {
 			t.Errorf("%s: %#v", name, p)
 		}
-	}
-}
-
-func TestSignOfLifeMakesNoEvent(t *testing.T) {
-	r := newReplica()
-	r.apply(0, r.plan(t, "job", Report{RunReport: wire.RunReport{ID: "a", Start: true}}))
-	before := r.Replica.Revision()
-
-	for range 3 {
-		r.Advance(10_000)
-		r.apply(0, r.plan(t, "job", Report{RunReport: wire.RunReport{ID: "a", Start: true, Alive: true}}))
-	}
-	if events := r.Replica.Revision() - before; events != 0 {
-		t.Errorf("%d events", events)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -26,8 +27,8 @@ type Sweeper struct {
 	Commit func(context.Context, registry.Command) (registry.Result, error)
 	MaxTTL time.Duration // of leases; wire.MaxPingTTL if it is 0
 
-	// Displaced has the overdue jobs whose ids a registration has taken, as of the last complete sweep.
-	Displaced []wire.Job
+	// Findings has what is wrong with jobs and no lease shows, as of the last complete sweep.
+	Findings []incident.Found
 
 	since, next int64  // of the first and the next sweep
 	resumed     int64  // of the first sweep after the last stall
@@ -38,8 +39,8 @@ type Sweeper struct {
 // swept says until when a job needs nothing, unless its basis changes.
 type swept struct {
 	basis
-	until     int64
-	displaced *wire.Job
+	until int64
+	found *incident.Found
 }
 
 // Sweep commits what is due, and returns how many jobs it has tried to commit.
@@ -56,9 +57,9 @@ func (s *Sweeper) Sweep(ctx context.Context) (int, error) {
 	} else if now > s.next+sweepRetryMS {
 		s.resumed = now
 	}
-	commands, displaced := s.collect(now)
+	commands, findings := s.collect(now)
 	if s.next = now; len(commands) < maxSwept {
-		s.next, s.Displaced = now+sweepEveryMS, displaced
+		s.next, s.Findings = now+sweepEveryMS, findings
 	}
 	errs := make([]error, len(commands))
 	var commits sync.WaitGroup
@@ -74,7 +75,7 @@ func (s *Sweeper) Sweep(ctx context.Context) (int, error) {
 	return len(commands), cmp.Or(errs...)
 }
 
-func (s *Sweeper) collect(now int64) (commands []*registry.WriteJob, displaced []wire.Job) {
+func (s *Sweeper) collect(now int64) (commands []*registry.WriteJob, findings []incident.Found) {
 	known := make(map[registry.Identity]swept, len(s.known))
 	for _, who := range ledger.JobIDs(s.View) {
 		if _, done := known[who]; done {
@@ -85,20 +86,19 @@ func (s *Sweeper) collect(now int64) (commands []*registry.WriteJob, displaced [
 		last := s.known[who]
 		if (last.basis != current || now >= last.until) && len(commands) < maxSwept {
 			j := Load(s.View, who.NS, who.ID)
-			if last = (swept{basis: j.basis, until: s.examine(j)}); j.isDisplaced() {
-				last.displaced = new(j.Wire(false))
-			}
+			found, changesAt := j.finding() // before examine, whose changes may not be committed
+			last = swept{basis: j.basis, until: min(s.examine(j), changesAt), found: found}
 			if c := j.Command(s.MaxTTL); c != nil {
 				commands, last.until = append(commands, c), now+min(sweepRetryMS, leaseCap(s.MaxTTL)/4)
 			}
 			runtime.Gosched() // renewals go first
 		}
-		if known[who] = last; last.displaced != nil {
-			displaced = append(displaced, *last.displaced)
+		if known[who] = last; last.found != nil {
+			findings = append(findings, *last.found)
 		}
 	}
 	s.known = known
-	return commands, displaced
+	return commands, findings
 }
 
 // examine reports the bad runs of a job, and returns until when it needs nothing else.

@@ -14,6 +14,14 @@ import (
 type TimingChange struct {
 	Schedule, TZ           *string
 	GraceMS, MaxDurationMS *int64
+
+	// Zones are the candidates for the zone of Schedule. They count only with it, and without TZ.
+	Zones []string
+}
+
+// IsZero reports whether the change keeps the whole timing.
+func (c TimingChange) IsZero() bool {
+	return c.Schedule == nil && c.TZ == nil && c.GraceMS == nil && c.MaxDurationMS == nil
 }
 
 // applyTo returns the changed timing. A TTL, unless it is 0, replaces a schedule, and a schedule a TTL.

@@ -148,7 +148,7 @@ func TestCronGuide(t *testing.T) {
 	g.runAfterSystemdService()
 	g.gives(g.line("leases/report/ping"), 0, "report", `failed \{0 3 \* \* \* Europe/Berlin .*exit code 3`)
 	g.sh(0, `rollcall why report -o json | grep "rollcall_host.: *.$(uname -n)"`)
-	g.gives(g.line("ping cleanup"), 3, "cleanup", `failed \{ +93600000 .*exit code 3, timed false: \]$`)
+	g.gives(g.line("ping cleanup"), 3, "cleanup", `failed \{ +93600000 .*exit code 3, timed true: \]$`)
 	g.gives(g.line("expect job"), 0, "nas", `waiting \{0 1 \* \* \* Europe/Berlin 0 3600000 14400000\}$`)
 	g.gives(g.line("jobs pause"), 0, "nas", "paused")
 	g.gives(g.line("jobs resume"), 0, "nas", "waiting")

@@ -46,8 +46,8 @@ func TestKilledRunIsReportedAndALiveOneIsNot(t *testing.T) {
 		get(g.nodes[0].endpoint(), wire.PathJobs+"/"+id, &j)
 		return j.State
 	}
-	start := func(id string) (kill func()) {
-		cmd := g.command(fmt.Sprintf("exec rollcall ping %s --schedule @daily --tz UTC --heartbeat -- sleep 600", id))
+	start := func(id, flag string) (kill func()) {
+		cmd := g.command(fmt.Sprintf("exec rollcall ping %s --schedule @daily --tz UTC %s -- sleep 600", id, flag))
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
@@ -55,9 +55,11 @@ func TestKilledRunIsReportedAndALiveOneIsNot(t *testing.T) {
 		eventually(t, 30*time.Second, id+" runs", func() bool { return state(id) == wire.JobRunning })
 		return func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL); _ = cmd.Wait() }
 	}
-	defer start("alive")()
-	start("killed")()
+	defer start("alive", "--heartbeat")()
+	start("killed", "--heartbeat")()
+	start("blocker", "--once")()
 	g.awaitAlert("killed started at .* has sent no heartbeat")
+	g.awaitAlert("blocker has a silent run: .* --once is blocked")
 	if got := state("alive"); got != wire.JobRunning {
 		t.Errorf("the run that lives is %s", got)
 	}

@@ -14,6 +14,7 @@ export interface Job extends Timing {
   tags?: string[];
   state: 'failed' | 'hung' | 'late' | 'running' | 'waiting' | 'ok' | 'paused';
   declared?: boolean;
+  warning?: string;
   due_at?: string;
   running_since?: string;
   retry_until?: string;
@@ -24,7 +25,7 @@ export interface Job extends Timing {
 
 export interface Run {
   id?: string;
-  result: 'running' | 'ok' | 'failed' | 'missed' | 'hung' | 'unknown' | 'log';
+  result: 'running' | 'ok' | 'failed' | 'stopped' | 'missed' | 'hung' | 'unknown' | 'log';
   reason?: string;
   host?: string;
   started_at?: string;

@@ -25,7 +25,7 @@ import { formatDuration, formatMoment, quote } from './words.js';
 const MAX_IDS_LENGTH = 4000;
 
 /** @type {Record<string, string>} The shape for each result of a run. */
-const SHAPES = { failed: 'failed', hung: 'critical', missed: 'expired', running: 'draining', ok: 'alive', log: 'left' };
+const SHAPES = { failed: 'failed', hung: 'critical', missed: 'expired', running: 'draining', ok: 'alive', stopped: 'left', log: 'left' };
 const ALARMING = ['failed', 'hung', 'missed'];
 
 const ACTIONS = {

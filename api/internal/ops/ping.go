@@ -19,7 +19,7 @@ import (
 // PingLease commits a ping, and returns the lease as a read would show it: a wire.Lease, or after
 // a failure and for a paused job a wire.Gone. created is true if the ping made the id alive.
 func (s *Service) PingLease(ctx context.Context, who access.Caller, from netip.Addr, r job.Report) (lease any, created bool, err error) {
-	r.Plain = r.Timing == job.TimingChange{} && !r.AwaitRetry
+	r.Plain = r.Timing.IsZero() && !r.AwaitRetry
 	_, result, err := s.ReportRun(ctx, who, from, r)
 	if err != nil {
 		return nil, false, err

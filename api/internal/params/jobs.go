@@ -22,9 +22,11 @@ const (
 
 	heartbeat   = "heartbeat"
 	alive       = "alive"
+	stopped     = "stopped"
 	retryFailed = "retry_failed"
 
 	maxSchedule = 256
+	maxZone     = 64
 	maxRunID    = 64
 	maxHost     = 64
 	maxRunMS    = 365 * 24 * 60 * 60_000
@@ -74,6 +76,7 @@ func RunOutput(text string) string {
 func (f *Members) RunReport(failed bool) wire.RunReport {
 	r := wire.RunReport{Once: f.flag("once"), RetryFailed: f.flag(retryFailed), Heartbeat: f.flag(heartbeat), Alive: f.flag(alive)}
 	r.Start = f.flag("start") || r.Heartbeat || r.Alive
+	r.Stopped = f.flag(stopped)
 	r.ID, _ = f.Text(ID, isRunID)
 	output, _ := f.Text("output", IsAnything)
 	host, _ := f.Text("host", IsAnything)
@@ -92,8 +95,10 @@ func (f *Members) RunReport(failed bool) wire.RunReport {
 		f.Fail(retryFailed, "needs once; without that, nothing keeps a retry from running")
 	case r.Heartbeat && (r.ID == "" || failed):
 		f.Fail(heartbeat, "needs the id of its run, and excludes exit and failed")
-	case r.Alive && (r.ID == "" || failed || r.Once || r.Heartbeat):
-		f.Fail(alive, "needs the id of its run, and excludes exit, failed, once and heartbeat")
+	case r.Alive && (r.ID == "" || failed || r.Heartbeat):
+		f.Fail(alive, "needs the id of its run, and excludes exit, failed and heartbeat")
+	case r.Stopped && (r.Start || failed):
+		f.Fail(stopped, "ends a run that has not failed: leave out start, heartbeat, alive, exit and failed")
 	case r.Start && failed:
 		f.Fail("start", "a run fails at its end: leave out start, or exit and failed")
 	}

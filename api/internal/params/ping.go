@@ -27,13 +27,14 @@ const (
 
 	jobSchedule    = "schedule"
 	jobTZ          = "tz"
+	jobZone        = "zone"
 	jobGrace       = "grace"
 	jobMaxDuration = "max_duration"
 	jobAwaitRetry  = "await_retry"
 )
 
 // OfPing lists the query parameters that Query.Report reads.
-var OfPing = []string{pingTTL, Service, pingAddress, pingPort, Tag, Meta, Failed, Reason, pingExit, jobSchedule, jobTZ, jobGrace, jobMaxDuration, jobAwaitRetry}
+var OfPing = []string{pingTTL, Service, pingAddress, pingPort, Tag, Meta, Failed, Reason, pingExit, jobSchedule, jobTZ, jobZone, jobGrace, jobMaxDuration, jobAwaitRetry}
 
 // Report reads the parameters of a ping, with those of the job's timing.
 func (q *Query) Report(ns, id string, limits backend.Limits) job.Report {
@@ -48,10 +49,17 @@ func (q *Query) Report(ns, id string, limits backend.Limits) job.Report {
 		TZ:       optional(q.Text(jobTZ, isTimingText), q.Values.Has(jobTZ)),
 		GraceMS:  span(jobGrace), MaxDurationMS: span(jobMaxDuration),
 	}}
+	r.Timing.Zones = q.zones()
 	if r.Ping.TTL != 0 && q.Values.Get(jobSchedule) != "" {
 		q.Fail(jobSchedule, "schedule and ttl are both given: want one of them")
 	}
 	return r
+}
+
+// zones returns the candidates for the zone of a schedule. They come from a job's environment, so none is an error.
+func (q *Query) zones() []string {
+	zones := slices.DeleteFunc(slices.Clone(q.Values[jobZone]), func(zone string) bool { return len(zone) > maxZone })
+	return zones[:min(len(zones), job.MaxCandidates)]
 }
 
 // Ping reads the parameters of a ping. One that is left out keeps its value, and an empty one clears it.

@@ -119,7 +119,16 @@ func printJobs(w io.Writer, wide bool, jobs ...wire.Job) error {
 		t.AddRow(job.ID, job.State, render.Schedule(job.Timing), render.Minute(cmp.Or(last.StartedAt, last.EndedAt)), duration, render.Minute(job.DueAt),
 			render.Minute(job.SucceededAt))
 	}
-	return t.Print()
+	if err := t.Print(); err != nil {
+		return err
+	}
+
+	for _, job := range jobs {
+		if job.Warning != "" {
+			fmt.Fprintf(w, "\nWarning: %s\n", render.Printable(job.ID+" "+job.Warning))
+		}
+	}
+	return nil
 }
 
 func (c *jobsCommand) show(cmd *cobra.Command, r *command.Client, args []string) error {

@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -43,9 +42,8 @@ type child struct {
 	interrupt supervise.Interrupt // to be raised last, after the release
 
 	askedToStop bool
-	hadTerminal bool           // see supervise.Result
-	stopSignal  syscall.Signal // the signal that asked, or 0 if it is unknown
-	failure     string         // why CMD has failed; "" if it has not, or was asked to stop
+	hadTerminal bool   // see supervise.Result
+	failure     string // why CMD has failed; "" if it has not, or was asked to stop
 }
 
 // find looks CMD up, so that a mistyped name fails before anything is registered.

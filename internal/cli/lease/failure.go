@@ -34,7 +34,7 @@ func (c *child) runAndJudge(ctx context.Context, run func() (supervise.Result, e
 	if cause := received[result.Code]; cause != nil && !asked {
 		select {
 		case <-cause:
-			asked, c.stopSignal = true, syscall.Signal(result.Code-128)
+			asked = true
 		case <-time.After(stopSignalDelay):
 		}
 	}
@@ -43,7 +43,7 @@ func (c *child) runAndJudge(ctx context.Context, run func() (supervise.Result, e
 	}
 	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
 		if len(received[128+int(s)]) > 0 {
-			asked, c.stopSignal = true, s
+			asked = true
 		}
 	}
 	c.askedToStop = asked || ctx.Err() != nil

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,7 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/cli/supervise"
-	jobs "github.com/rollcall/rollcall/internal/job"
+	"github.com/rollcall/rollcall/internal/lib/localzone"
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
@@ -31,7 +30,7 @@ type pingCommand struct {
 	status string
 	wait   time.Duration
 
-	start, keepOutput, once, retryFailed, heartbeat bool
+	start, stopped, keepOutput, once, retryFailed, heartbeat bool
 }
 
 func newPingCmd() *cobra.Command {
@@ -42,16 +41,13 @@ func newPingCmd() *cobra.Command {
 		Long: `Register or renew the lease of a job that runs now and then. The lease expires unless the next ping comes within its
 TTL, or within the grace after the next time of its schedule. Flags that are left out keep their earlier values.
 
-With CMD, run it with --ns as ROLLCALL_NS, and then report its outcome; nothing is printed unless that fails.
-CMD runs even if the cluster is down. The exit code is CMD's, 128 + the signal that killed CMD, 127 if CMD is not found,
-or 126 if it cannot be executed. No ping is sent for a CMD that was asked to stop.
-
-With CMD, each of --schedule, --tz, --grace, --max-duration, --start, --heartbeat, --await-retry, --keep-output and --once
-also records the run's start, host and duration for rollcall jobs. Such a run has failed if it is asked to stop.
-After 10 s it sends signs of life, so that no success of a later run hides it if it is stuck.
+With CMD, run it with --ns as ROLLCALL_NS, and report its start, a heartbeat every 10 s, and its outcome; nothing is
+printed unless that fails. CMD runs even if the cluster is down. The exit code is CMD's, 128 + the signal that killed
+CMD, 127 if CMD is not found, or 126 if it cannot be executed. A run that is asked to stop is no failure and no success.
+A run whose heartbeats stop is a warning, and is hung after --max-duration.
 
 With --once, only the first machine to ask runs CMD for each time of the schedule, and the others exit with 0. CMD does
-not run unless the cluster responds within --wait. A run that has failed is repeated only with --retry-failed.
+not run unless the cluster responds within --wait. A run that has failed or was stopped is repeated only with --retry-failed.
 A retry that is skipped says why.`,
 		Example: "  rollcall ping backup --ttl 25h --service cron\n" +
 			"  rollcall ping backup --failed --reason 'disk full'\n" +
@@ -79,14 +75,15 @@ A retry that is skipped says why.`,
 	f.StringVar(&c.ping.Reason, "reason", "", "why the job has failed; with --exit or CMD, it is used only after a failure")
 	f.DurationVar(&c.wait, "wait", 30*time.Second, "how long to retry while the cluster is unavailable; with --once or --heartbeat, "+render.Duration(longWait)+" unless set")
 	f.StringVar(&c.ping.Schedule, "schedule", "", "when the job runs, in place of --ttl: a cron expression in quotes, @daily and the like, or a systemd timer's OnCalendar")
-	f.StringVar(&c.ping.TZ, "tz", "", "time zone of the schedule, such as Europe/Berlin (default: this machine's)")
+	f.StringVar(&c.ping.TZ, "tz", "", "time zone of the schedule, such as Europe/Berlin (default: the one of this machine's zones in which the job runs)")
 	f.DurationVar(&c.ping.Grace, "grace", 0, "how late a run may be (default: as before, or "+render.Duration(wire.DefaultJobGrace)+" with a schedule)")
 	f.DurationVar(&c.ping.MaxDuration, "max-duration", 0, "report a run that takes longer as hung, without stopping it (default: as before, or the grace)")
-	f.BoolVar(&c.start, "start", false, "report the start of a run; without CMD, the next ping ends it")
+	f.BoolVar(&c.start, "start", false, "report the start of a run, which the next ping ends")
+	f.BoolVar(&c.stopped, "stopped", false, "end a silent run without a failure, so that it no longer blocks --once")
 	f.BoolVar(&c.keepOutput, "keep-output", false, "store the end of CMD's output in the cluster, and quote it in alerts")
 	f.BoolVar(&c.once, "once", false, "run CMD on only one of the machines that have this line; needs a schedule")
-	f.BoolVar(&c.retryFailed, "retry-failed", false, "with --once: run CMD again for the same time of the schedule if it has reported a failure")
-	f.BoolVar(&c.heartbeat, "heartbeat", false, "send heartbeats while CMD runs, so that a killed run or a dead machine is reported within a minute")
+	f.BoolVar(&c.retryFailed, "retry-failed", false, "with --once: run CMD again for the same time of the schedule if it has failed or was stopped")
+	f.BoolVar(&c.heartbeat, "heartbeat", false, "report the run as hung as soon as its heartbeats stop, which takes less than a minute")
 	f.BoolVar(&c.ping.AwaitRetry, "await-retry", false, "alert of a failure only if no retry has succeeded when the grace ends")
 	command.RefuseEmpty(cmd, "schedule", "tz")
 	return cmd
@@ -103,18 +100,18 @@ func (c *pingCommand) run(cmd *cobra.Command, args []string) (err error) {
 	if (c.once || c.heartbeat) && !cmd.Flags().Changed("wait") {
 		c.wait = longWait
 	}
-	if c.ping.Schedule != "" && c.ping.TZ == "" && jobs.ZoneOf(c.ping.Schedule) == "" {
-		if c.ping.TZ = localZone("/etc", time.Now()); c.ping.TZ == "" {
-			fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: the name of this machine's time zone is unknown, so the schedule may be read as UTC: add --tz, such as --tz Europe/Berlin")
-		} else if differsFromSystem("/etc", c.ping.TZ, time.Now()) {
-			fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: the schedule is read in %s, as TZ or CRON_TZ says, but cron may follow /etc/localtime: add --tz\n", c.ping.TZ)
-		}
+	if c.ping.Schedule != "" && c.ping.TZ == "" {
+		c.ping.Zones = localzone.Candidates()
 	}
 	switch {
-	case len(job) > 0 && c.recordsRun():
-		return c.recordJob(cmd, id, job)
 	case len(job) > 0:
 		return c.runJob(cmd, id, job)
+	case c.stopped:
+		freed, err := c.report(cmd.Context(), id, c.wait, wire.RunReport{Stopped: true})
+		if err != nil {
+			return err
+		}
+		return c.Printf(cmd.OutOrStdout(), freed, "%s no longer waits for its silent run.\n", id)
 	case c.start:
 		started, err := c.report(cmd.Context(), id, c.wait, wire.RunReport{Start: true})
 		if err != nil {
@@ -159,6 +156,8 @@ func (c *pingCommand) checkFlags(cmd *cobra.Command, hasJob bool) error {
 		return exit.Usagef("--reason explains a failure: add --failed or --exit")
 	case c.start && (hasExit || c.ping.Failed):
 		return exit.Usagef("--start excludes --failed and --exit: report the end with another ping")
+	case c.stopped && (hasJob || hasExit || c.ping.Failed || c.start):
+		return exit.Usagef("--stopped excludes --start, --failed, --exit and CMD")
 	case !hasJob && (c.once || c.keepOutput || c.heartbeat):
 		return exit.Usagef("--once, --heartbeat and --keep-output need a command: add -- CMD")
 	case c.retryFailed && !c.once:
@@ -174,32 +173,6 @@ func (c *pingCommand) checkFlags(cmd *cobra.Command, hasJob bool) error {
 // fail makes the ping report a failure, with --reason after its cause.
 func (c *pingCommand) fail(cause string) {
 	c.ping.Failed, c.ping.Reason = true, strings.TrimSuffix(cause+": "+c.ping.Reason, ": ")
-}
-
-// runJob runs CMD and reports its outcome. A ping that is lost does not change the exit code.
-//
-// A job that was asked to stop has neither failed nor done its work, so its TTL runs on.
-func (c *pingCommand) runJob(cmd *cobra.Command, id string, args []string) error {
-	defer command.DiscardSignal(syscall.SIGPIPE)() // a log collector that exits must not end the job
-	var result supervise.Result
-	ctx, err := cmd.Context(), c.find(cmd, args)
-	if err != nil {
-		c.failure = describeFailure(result, err)
-	} else {
-		result, err = c.execute(ctx, id, os.Stdout, os.Stderr)
-	}
-	if c.failure != "" {
-		c.fail(c.failure)
-	}
-	if c.askedToStop {
-		fmt.Fprintf(c.errOut, "rollcall: %s was asked to stop, so no ping was sent\n", id)
-	} else if _, lost := c.send(ctx, id); lost != nil {
-		fmt.Fprintf(c.errOut, "rollcall: the outcome of %s was not reported: %v\n", id, lost)
-	}
-	if err != nil {
-		return err
-	}
-	return &exit.Error{Code: result.Code}
 }
 
 func (c *pingCommand) execute(ctx context.Context, id string, stdout, stderr *os.File) (supervise.Result, error) {

@@ -2,41 +2,13 @@ package lease
 
 import (
 	"bufio"
-	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"testing"
-	"time"
 
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 )
-
-func TestLocalZone(t *testing.T) {
-	const berlin, tokyo = "Europe/Berlin", "Asia/Tokyo"
-	for _, c := range []struct{ cronTZ, tz, link, file, local, want string }{
-		{cronTZ: tokyo, tz: berlin, local: berlin, want: tokyo},
-		{tz: ":/usr/share/zoneinfo/" + tokyo, local: tokyo, want: tokyo},
-		{tz: "CET-1CEST", local: "UTC"},
-		{link: "usr/share/zoneinfo/posix/" + berlin, file: "Europe/Paris", local: berlin, want: berlin},
-		{file: berlin + "\n", local: berlin, want: berlin},
-		{file: "Etc/UTC", local: berlin},
-		{local: "Europe/London"},
-		{local: "UTC", want: "UTC"},
-	} {
-		t.Setenv("CRON_TZ", c.cronTZ)
-		t.Setenv("TZ", c.tz)
-		etc := t.TempDir()
-		local, err := time.LoadLocation(c.local)
-		if err := errors.Join(err, os.Symlink("../"+c.link, etc+"/localtime"), os.WriteFile(etc+"/timezone", []byte(c.file), 0o600)); err != nil {
-			t.Fatal(err)
-		}
-		if got := localZone(etc, time.Date(2026, 1, 15, 0, 0, 0, 0, local)); got != c.want {
-			t.Errorf("%+v: got %q", c, got)
-		}
-	}
-}
 
 func TestOnceNamesTheWinnerOnATerminal(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"sync"
 	"syscall"
@@ -25,15 +24,10 @@ import (
 // longWait is the default of --wait with --once or --heartbeat. It outlasts the reboot of a node.
 const longWait = 5 * time.Minute
 
-func (c *pingCommand) recordsRun() bool {
-	return c.start || c.keepOutput || c.once || c.heartbeat || c.ping.AwaitRetry ||
-		c.ping.Schedule != "" || c.ping.TZ != "" || c.ping.Grace != 0 || c.ping.MaxDuration != 0
-}
-
-// recordJob is runJob for a run whose start and end are recorded.
-func (c *pingCommand) recordJob(cmd *cobra.Command, id string, args []string) error {
-	defer command.DiscardSignal(syscall.SIGPIPE)()
-	ctx, run := cmd.Context(), wire.RunReport{ID: newRunID()}
+// runJob runs CMD and reports its run. A report that is lost does not change the exit code.
+func (c *pingCommand) runJob(cmd *cobra.Command, id string, args []string) error {
+	defer command.DiscardSignal(syscall.SIGPIPE)() // a log collector that exits must not end the job
+	ctx, run := cmd.Context(), wire.RunReport{ID: newRunID(), FiredAt: wire.Time(time.Now().UnixMilli())}
 	output := &tee{stdout: os.Stdout, stderr: os.Stderr}
 	defer output.close(ctx)
 	err := c.find(cmd, args)
@@ -44,7 +38,7 @@ func (c *pingCommand) recordJob(cmd *cobra.Command, id string, args []string) er
 		if err != nil {
 			return err // another machine may be able to run it
 		}
-		if won, err := c.claim(cmd, id, run.ID); !won {
+		if won, err := c.claim(cmd, id, run); !won {
 			return err
 		}
 	}
@@ -53,25 +47,50 @@ func (c *pingCommand) recordJob(cmd *cobra.Command, id string, args []string) er
 	} else {
 		err = c.measure(ctx, id, &run, output)
 	}
-	wait := c.wait
-	if c.askedToStop || ctx.Err() != nil {
-		ctx, wait = context.WithoutCancel(ctx), min(wait, leaveTimeout)
-	}
-	_, lost := c.report(ctx, id, wait, run)
-	if p, ok := errors.AsType[*wire.Problem](lost); ok && c.dropOption(p.Field) {
-		fmt.Fprintf(c.errOut, "rollcall: the run of %s is sent without the refused option: %v\n", id, lost)
-		_, lost = c.report(ctx, id, wait, run)
-	}
-	if code := transport.CodeOf(lost); code == wire.CodeInvalidRequest || code == wire.CodeQuotaExceeded {
-		// A mistyped schedule must not hide a failure.
-		fmt.Fprintf(c.errOut, "rollcall: the run of %s was refused, so only its outcome is sent: %v\n", id, lost)
-		c.wait, c.ping.Schedule, c.ping.TZ, c.ping.Grace, c.ping.MaxDuration, c.ping.AwaitRetry = wait, "", "", 0, 0, false
-		_, lost = c.send(ctx, id)
-	}
-	if lost != nil {
+
+	if lost := c.reportEnd(ctx, id, run); lost != nil {
 		fmt.Fprintf(c.errOut, "rollcall: the outcome of %s was not reported: %v\n", id, lost)
 	}
 	return err
+}
+
+// reportEnd reports how a run has ended. It leaves out what the cluster refuses, since a mistyped schedule must not
+// hide a failure.
+func (c *pingCommand) reportEnd(ctx context.Context, id string, run wire.RunReport) error {
+	if c.askedToStop || ctx.Err() != nil {
+		ctx, c.wait = context.WithoutCancel(ctx), min(c.wait, leaveTimeout)
+	}
+
+	_, err := c.report(ctx, id, c.wait, run)
+	if p, ok := errors.AsType[*wire.Problem](err); ok && c.dropOption(p.Field) {
+		fmt.Fprintf(c.errOut, "rollcall: the run of %s is sent without the refused option: %v\n", id, err)
+		_, err = c.report(ctx, id, c.wait, run)
+	}
+	if !isRefusedForGood(err) || run.Stopped {
+		return err
+	}
+
+	if c.dropTiming() || c.keepOutput || c.heartbeat {
+		fmt.Fprintf(c.errOut, "rollcall: the run of %s was refused, so only its outcome is sent: %v\n", id, err)
+	}
+	_, err = c.send(ctx, id)
+	return err
+}
+
+func isRefusedForGood(err error) bool {
+	code := transport.CodeOf(err)
+	return code == wire.CodeInvalidRequest || code == wire.CodeQuotaExceeded
+}
+
+// dropTiming leaves out the parameters that need a record of the job, and reports whether there were any.
+func (c *pingCommand) dropTiming() bool {
+	p := &c.ping
+	had := p.Schedule != "" || p.TZ != "" || p.Grace != 0 || p.MaxDuration != 0 || p.AwaitRetry
+
+	p.Schedule, p.TZ, p.Zones = "", "", nil
+	p.Grace, p.MaxDuration = 0, 0
+	p.AwaitRetry = false
+	return had
 }
 
 // dropOption leaves out a parameter that the cluster has refused, and reports whether a run can do without it.
@@ -88,8 +107,9 @@ func (c *pingCommand) dropOption(name string) bool {
 }
 
 // claim asks the cluster whether this machine is the one to run CMD.
-func (c *pingCommand) claim(cmd *cobra.Command, id, runID string) (won bool, _ error) {
-	start := wire.RunReport{ID: runID, Start: true, Once: true, RetryFailed: c.retryFailed, Heartbeat: c.heartbeat, FiredAt: wire.Time(time.Now().UnixMilli())}
+func (c *pingCommand) claim(cmd *cobra.Command, id string, run wire.RunReport) (won bool, _ error) {
+	start := c.heartbeatOf(run)
+	start.Once, start.RetryFailed = true, c.retryFailed
 	_, err := c.report(cmd.Context(), id, c.wait, start)
 	if err == nil {
 		return true, nil
@@ -105,47 +125,41 @@ func (c *pingCommand) claim(cmd *cobra.Command, id, runID string) (won bool, _ e
 	return false, nil
 }
 
-// accompany sends the heartbeats of a run until ctx ends. Without them, it reports the start unless the run was
-// claimed, and then sends signs of life.
-func (c *pingCommand) accompany(ctx context.Context, id, runID string, began time.Time) {
-	if c.heartbeat {
-		err := c.repeat(ctx, id, wire.RunReport{ID: runID, Heartbeat: true}, began)
-		if err == nil {
-			return
-		}
-		fmt.Fprintf(c.errOut, "rollcall: %s runs without heartbeats: %v\n", id, err)
+// heartbeatOf returns the heartbeat of a run. The first one is its start.
+func (c *pingCommand) heartbeatOf(run wire.RunReport) wire.RunReport {
+	return wire.RunReport{ID: run.ID, FiredAt: run.FiredAt, Start: true, Heartbeat: c.heartbeat, Alive: !c.heartbeat}
+}
+
+// sendHeartbeats repeats a heartbeat until ctx ends, or until the cluster refuses it for good.
+func (c *pingCommand) sendHeartbeats(ctx context.Context, id string, heartbeat wire.RunReport, began time.Time) {
+	next := began
+	if c.once { // the claim was the first
+		next = began.Add(wire.RunHeartbeatEvery)
 	}
 
-	// A refusal of these reports is printed when the end gets it too.
-	if !c.once {
-		_, _ = c.report(ctx, id, math.MaxInt64, wire.RunReport{ID: runID, Start: true})
-	}
-	if backoff.Sleep(ctx, time.Until(began.Add(wire.RunHeartbeatEvery))) { // a short run sends none
-		_ = c.repeat(ctx, id, wire.RunReport{ID: runID, Alive: true}, began)
+	for backoff.Sleep(ctx, time.Until(next)) {
+		next = time.Now().Add(wire.RunHeartbeatEvery)
+		heartbeat.DurationMS = time.Since(began).Milliseconds()
+
+		_, err := c.report(ctx, id, wire.RunHeartbeatTimeout, heartbeat)
+		if !isRefusedForGood(err) {
+			continue
+		}
+		if c.heartbeat { // otherwise it is enough that the end says so
+			fmt.Fprintf(c.errOut, "rollcall: %s runs without heartbeats: %v\n", id, err)
+		}
+		return
 	}
 }
 
-// repeat sends a report at the pace of heartbeats until ctx ends, or until the cluster refuses it as invalid.
-func (c *pingCommand) repeat(ctx context.Context, id string, run wire.RunReport, began time.Time) error {
-	for {
-		next := time.Now().Add(wire.RunHeartbeatEvery)
-		run.DurationMS = time.Since(began).Milliseconds()
-		if _, err := c.report(ctx, id, wire.RunHeartbeatTimeout, run); errors.Is(err, wire.CodeInvalidRequest) {
-			return err
-		}
-		if !backoff.Sleep(ctx, time.Until(next)) {
-			return nil
-		}
-	}
-}
-
-// measure runs CMD while it reports the start, and notes the outcome in run and c.ping. Its
+// measure runs CMD while it sends heartbeats, and notes the outcome in run and c.ping. Its
 // error has the exit code.
 func (c *pingCommand) measure(ctx context.Context, id string, run *wire.RunReport, output *tee) error {
 	running, cancel := context.WithCancel(ctx)
 	var reporting sync.WaitGroup
 	began := time.Now()
-	reporting.Go(func() { c.accompany(running, id, run.ID, began) })
+	heartbeat := c.heartbeatOf(*run)
+	reporting.Go(func() { c.sendHeartbeats(running, id, heartbeat, began) })
 	result, err := c.execute(ctx, id, output.stdout, output.stderr)
 	run.DurationMS = command.CeilMilliseconds(time.Since(began))
 	cancel()
@@ -158,10 +172,8 @@ func (c *pingCommand) measure(ctx context.Context, id string, run *wire.RunRepor
 	}
 
 	switch {
-	case c.stopSignal != 0:
-		c.fail("stopped by " + signalName(c.stopSignal))
 	case c.askedToStop:
-		c.fail("stopped by a signal")
+		run.Stopped = true
 	case c.failure != "":
 		c.fail(c.failure)
 	case lost != nil:

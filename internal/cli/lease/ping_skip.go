@@ -40,6 +40,8 @@ func whySkipped(p *wire.Problem, hints bool) string {
 	switch {
 	case p.Result == wire.RunFailed:
 		return ", and has failed; it is not run again without --retry-failed"
+	case p.Result == wire.RunStopped:
+		return ", and was stopped; it is not run again without --retry-failed"
 	case p.Result == wire.RunHung, p.Result == wire.RunUnknown, p.Result == wire.RunRunning && (p.Retry || isOrphaned(p.RunID)):
 		return ", and has reported no result; it is not run again, since it may still be at work"
 	case !hints:

@@ -70,7 +70,7 @@ type Leader struct {
 	nodes     map[string]incident.Node
 	troubles  map[string]incident.Finding
 	jobs      job.Sweeper
-	displaced []wire.Job
+	ofJobs    []incident.Found
 	mailDueAt time.Time // of the next scan
 	prunedAt  time.Time
 }
@@ -200,19 +200,30 @@ func (l *Leader) watchReceivers(fresh bool) {
 	l.troubles = troubles
 }
 
-// watchJobs passes on the jobs that cannot report, since a registration has their id.
+// watchJobs passes on what is wrong with jobs and no lease shows.
 func (l *Leader) watchJobs(fresh bool) {
-	if !fresh && sameSlice(l.displaced, l.jobs.Displaced) {
+	found := l.jobs.Findings
+	if !fresh && sameSlice(l.ofJobs, found) {
 		return
 	}
-	l.displaced = l.jobs.Displaced
-	finding := incident.Finding{Source: wire.SourceJob, Text: "is late: a registered lease has taken its id, so its pings are refused; end that lease, or retire the job"}
-	var found []incident.Found
-	for _, j := range l.displaced {
-		about := wire.Subject{Kind: wire.SubjectJob, Name: j.ID}
-		found = append(found, incident.Found{Finding: finding, NS: j.NS, Subject: about, Member: incident.NewMember(j.ID, j.Service, "", j.Tags)})
+
+	stands := map[registry.Identity]bool{}
+	for i, f := range found {
+		stands[registry.Identity{NS: f.NS, ID: f.Subject.Name}] = true
+
+		place := incident.Details{Host: f.Member.Host} // so that a silence of the machine covers the finding
+		l.follower.engine.Locate(f.NS, f.Subject.Name, incident.Lease{}, &place)
+		found[i].Member.Machine, found[i].Member.Host = place.Machine, place.Host
 	}
+	for _, f := range l.ofJobs {
+		if f.Warning && !stands[registry.Identity{NS: f.NS, ID: f.Subject.Name}] {
+			end := job.Load(l.cfg.Source.view, f.NS, f.Subject.Name).WarningEnd()
+			l.follower.engine.EndFinding(wire.SourceJob, f.NS, f.Subject.Name, end)
+		}
+	}
+
 	l.follower.engine.SetFindings(wire.SourceJob, found)
+	l.ofJobs = found
 }
 
 // watchMail passes on the mail that is in trouble. Until the first scan, the stored findings stand.

@@ -1,0 +1,123 @@
+package job
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/internal/lib/words"
+)
+
+const displacedText = "is late: a registered lease has taken its id, so its pings are refused; end that lease, or retire the job"
+
+// warning says what is wrong with a job although no run is bad yet.
+type warning struct {
+	text      string    // follows the name of the job; empty if nothing is wrong
+	host      string    // of the run
+	changesAt wire.Time // even without a report; 0 if it does not
+}
+
+func (j *Job) warning() warning {
+	if j.IsPaused() || j.foreign {
+		return warning{}
+	}
+
+	if silent := j.newest(j.isSilent); silent != nil {
+		return j.warnOfSilence(silent)
+	}
+	return j.warnOfStop()
+}
+
+// isSilent reports whether the heartbeats of a run have stopped, and the job still waits for its result.
+func (j *Job) isSilent(r *run) bool {
+	return r.SilentSince != 0 && (r.isRunning() || r.Result == wire.RunUnknown && j.blocksOnce(r))
+}
+
+func (j *Job) warnOfSilence(r *run) warning {
+	w := warning{text: fmt.Sprintf("has a silent run: it started at %s%s, and has sent no heartbeat since %s",
+		j.format(r.StartedAt), r.onHost(), j.format(r.SilentSince))}
+
+	w.host = r.host()
+	if r.isRunning() {
+		w.text += "; it counts as hung at " + j.format(j.hangsAt(r))
+	}
+	if advice := j.adviseOnBlock(r); advice != "" {
+		w.text += advice
+		w.changesAt = j.hangsAt(r)
+	}
+	return w
+}
+
+// adviseOnBlock returns the end of a sentence about a silent run that blocks the runs with Once, or else "".
+func (j *Job) adviseOnBlock(r *run) string {
+	if j.Claimed == "" || !j.blocksOnce(r) {
+		return ""
+	}
+
+	free := words.Command("ping", j.who.NS, j.who.ID, "--stopped")
+	return fmt.Sprintf("; --once is blocked for up to %s from its start; if the run is gone, free it: %s",
+		words.Milliseconds(int64(j.hangsAt(r)-r.StartedAt)), free)
+}
+
+// warnOfStop warns of a stopped run from the time at which the job would have been late.
+func (j *Job) warnOfStop() warning {
+	if j.ExcusedDue == 0 || j.inTrouble() {
+		return warning{}
+	}
+
+	lateAt := j.ExcusedDue + j.grace()
+	isRepeated := j.newest(func(r *run) bool { return r.isRunning() && r.StartedAt <= lateAt }) != nil
+	switch {
+	case isRepeated, j.dueAfter(j.ExcusedDue) <= lateAt: // the next run is soon enough
+		return warning{}
+	case j.now < lateAt:
+		return warning{changesAt: lateAt}
+	}
+	return warning{text: "has skipped a run: the run that was due at " + j.format(j.ExcusedDue) + " was stopped, and has not been repeated"}
+}
+
+// finding returns what is wrong with the job and no lease shows, or nil. changesAt is in cluster time.
+func (j *Job) finding() (_ *incident.Found, changesAt int64) {
+	w := j.warning()
+	changesAt = math.MaxInt64
+	if w.changesAt != 0 {
+		changesAt = j.clusterMS + min(int64(w.changesAt-j.now), maxDriftMS) // the wall clock may jump
+	}
+
+	f := incident.Finding{Source: wire.SourceJob, Text: w.text, Warning: true}
+	if j.isDisplaced() {
+		f = incident.Finding{Source: wire.SourceJob, Text: displacedText}
+	}
+	if f.Text == "" {
+		return nil, changesAt
+	}
+
+	l := j.labels()
+	member := incident.NewMember(j.who.ID, l.Service, "", l.Tags)
+	member.Host = w.host
+	return &incident.Found{
+		Finding: f,
+		NS:      j.who.NS,
+		Subject: wire.Subject{Kind: wire.SubjectJob, Name: j.who.ID},
+		Member:  member,
+	}, changesAt
+}
+
+// WarningEnd says how the warning of a job has ended, after the name of the job.
+func (j *Job) WarningEnd() string {
+	switch {
+	case !j.exists:
+		return "was retired"
+	case j.IsPaused():
+		return "was paused"
+	case j.inTrouble():
+		return thing.Predicate(j.State)
+	case j.oldestRunning() != nil:
+		return "is running again"
+	case len(j.Runs) > 0 && j.Runs[0].Result == wire.RunStopped:
+		return "was stopped"
+	}
+	return "is ok again"
+}
