@@ -70,7 +70,7 @@ func TestRestoreReportsOnlyTheRunsThatAreMissedAfterIt(t *testing.T) {
 					t.Errorf("the job without a record: %+v", plain)
 				}
 
-				p.expect(30*time.Second, "job plain is late")
+				p.expect(30*time.Second, "rollcall critical: job plain is late")
 				p.expect(time.Minute, "job timed is late")
 				p.expect(90*time.Second, "job backup is late")
 				c.awaitSameRevision()
@@ -90,7 +90,7 @@ func TestRestoreBringsBackIncidentsSilencesAndDrains(t *testing.T) {
 		c.mustRequest(n, "POST", wire.PathSilences, map[string]any{"name": "hushed", "for_ms": 30_000}, 200)
 		c.mustRequest(n, "POST", "/v1/leases/hushed/ping?exit=1", nil, 200)
 		c.mustRequest(n, "POST", "/v1/leases/told/ping?exit=1", nil, 200)
-		p.expect(10*time.Second, "job told has failed")
+		p.expect(10*time.Second, "rollcall critical: job told has failed")
 		web := c.grantLease(n, "web-1", 3*time.Minute)
 		backup := c.takeBackup(n)
 
@@ -104,7 +104,7 @@ func TestRestoreBringsBackIncidentsSilencesAndDrains(t *testing.T) {
 		p.expect(time.Minute, "job told is ok again after 10s")
 
 		c.restoreBackup(n, "", backup)
-		p.expect(time.Minute, "job hushed has failed") // its silence is over, and the receiver knows of the other
+		p.expect(time.Minute, "rollcall critical: job hushed has failed") // its silence is over, and the receiver knows of the other
 		var drains wire.Drains
 		var silences wire.Silences
 		c.mustRequest(n, "GET", wire.PathDrains, nil, 200).decodeInto(t, &drains)
@@ -115,7 +115,7 @@ func TestRestoreBringsBackIncidentsSilencesAndDrains(t *testing.T) {
 
 		c.mustRequest(n, "POST", "/v1/leases/told/ping", nil, 201)
 		p.expect(time.Minute, "job told is ok again after 2m10s")
-		p.expect(70*time.Second, "web is down") // that it has left is not known
+		p.expect(70*time.Second, "rollcall warning: web is down") // that it has left is not known
 	})
 }
 
