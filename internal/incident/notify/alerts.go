@@ -2,6 +2,8 @@ package notify
 
 import (
 	"cmp"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -23,7 +25,7 @@ type identity struct {
 type alert struct {
 	identity
 	text, outcome string
-	output        string // the last lines of a job
+	output        string // the last lines of a job, or the stop of a server with the advice
 	about         wire.ThingRef
 	page          string // see pageOf
 
@@ -67,24 +69,31 @@ func (s *Sender) wantedAlerts(incidents []*incident.Incident, next *board, now t
 	return wanted
 }
 
+// isStop reports whether an incident lists a server that was stopped cleanly. It has not died, so it has no alert of its own.
+func isStop(f incident.Failure) bool { return f.Cause == wire.IncidentMissing }
+
+func hasFailed(f incident.Failure) bool { return !isStop(f) }
+
 // failureAlerts returns the alerts of the reported failures. While the incident is open, the last one
 // to return keeps firing. The outage of a service or a lock is one alert, whoever has failed.
 func (s *Sender) failureAlerts(in *incident.Incident) (alerts []*alert) {
 	if in.IsOverflow() || in.IsOutage && in.HasMembers() {
 		return nil
 	}
+	failures := slices.DeleteFunc(slices.Clone(in.Failures), isStop)
+
 	var last *incident.Failure
-	for i := range in.Failures {
-		f := &in.Failures[i]
+	for i := range failures {
+		f := &failures[i]
 		if f.Reported != 0 && (last == nil || last.Returned != 0 && (f.Returned == 0 || f.Returned > last.Returned)) {
 			last = f
 		}
 	}
-	if last == nil && len(in.Failures) > 0 && in.Cause != wire.IncidentMissing { // it has failed again, without a stamp
-		last = &in.Failures[len(in.Failures)-1]
+	if last == nil && len(failures) > 0 && in.Cause != wire.IncidentMissing { // it has failed again, without a stamp
+		last = &failures[len(failures)-1]
 	}
-	for i := range in.Failures {
-		f := &in.Failures[i]
+	for i := range failures {
+		f := &failures[i]
 		if f.Reported == 0 && f != last {
 			continue
 		}
@@ -121,6 +130,9 @@ func (s *Sender) failureAlerts(in *incident.Incident) (alerts []*alert) {
 // subjectAlerts returns the alerts about the subject as a whole. If the incident has no other, there is one.
 func (s *Sender) subjectAlerts(in *incident.Incident, alone bool, next *board, now time.Time) (alerts []*alert) {
 	a := alert{text: describeSubject(in), raised: in.Reported, ended: in.Ended, over: in.Ended != 0, page: pageOf(in)}
+	if in.IsStopped() {
+		a.output = strings.TrimSpace(in.Stop.Server.Text + "\n" + in.Advice())
+	}
 	if a.place = placeOf(in); a.over {
 		a.outcome = describeEnd(in)
 	}

@@ -1,6 +1,8 @@
 package notify
 
 import (
+	"slices"
+
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 )
@@ -75,7 +77,7 @@ func (r *Receiver) isOwnFailure(in *incident.Incident) bool {
 // viewsBySeverity returns the outage and the warning of an incident. The warning is nil if it adds nothing.
 func viewsBySeverity(in *incident.Incident) [2]*incident.Incident {
 	outage := in.OutageView()
-	hasOwnFailures := len(in.Failures) > 0 && !in.IsOverflow()
+	hasOwnFailures := slices.ContainsFunc(in.Failures, hasFailed) && !in.IsOverflow()
 	if outage != nil && !hasOwnFailures {
 		return [2]*incident.Incident{outage}
 	}

@@ -41,7 +41,8 @@ type world struct {
 func inWorld(t *testing.T, format Format, test func(w *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{T: t, ns: wire.DefaultNS, engine: incident.New(incident.Config{Grace: incident.DefaultGrace})}
+		always := func(*incident.Change) bool { return true }
+		w := &world{T: t, ns: wire.DefaultNS, engine: incident.New(incident.Config{Grace: incident.DefaultGrace, ExpectsReturn: always})}
 		w.leases, w.open, w.mock = map[string]incident.Lease{}, map[uint64]*incident.Incident{}, notifytest.New(t, string(format))
 		endpoint, _ := format.Endpoint(&url.URL{Scheme: "http", Host: "receiver.example", Path: "/hush/"})
 		w.Receiver = Receiver{
@@ -100,7 +101,7 @@ func (w *world) change(after incident.State, end incident.End, d incident.Detail
 	for _, id := range ids {
 		c := incident.Change{NS: w.ns, ID: id, Before: w.leases[w.ns+id], End: end, Details: d}
 		if after != incident.Absent {
-			c.After.State = after
+			c.After.State, c.After.Addressed = after, d.Port != 0
 			if i := strings.IndexAny(id, "-@"); i > 0 {
 				c.After.Service = id[:i]
 			}

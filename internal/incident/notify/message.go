@@ -86,7 +86,12 @@ func (m *message) addLines(items []*item) {
 		return sayTheSame(a, b) && a.ns == b.ns && a.service == b.service && a.member == b.member && (!a.member || a.about == b.about)
 	}) {
 		grave := slices.ContainsFunc(alike, func(it *item) bool { return it.grave })
-		for _, line := range linesOf(alike) {
+		lines := linesOf(alike)
+		if advice := alike[0].advice; advice != "" {
+			lines = append(lines, advice)
+		}
+
+		for _, line := range lines {
 			line = m.qualify(alike[0].ns, line)
 			if _, said := m.grave[line]; !said {
 				m.grave[line], m.lines = grave, append(m.lines, line)
@@ -107,6 +112,9 @@ func (r *Receiver) composeReminder(open []*incident.Incident, now time.Time) mes
 		m.lists[0].names = append(m.lists[0].names, m.qualify(in.NS, words.Line(in.Thing().Name, maxQuote)))
 		age := words.Milliseconds(max(0, now.Sub(in.Since.Time()).Milliseconds()))
 		m.lines = append(m.lines, m.qualify(in.NS, in.Summary()+" (open for "+age+")"))
+		if advice := in.Advice(); advice != "" {
+			m.lines[len(m.lines)-1] += "\n" + advice
+		}
 	}
 	m.link = r.Dashboard.link(open[0].NS, "")
 	if len(open) == 1 {

@@ -58,6 +58,7 @@ type item struct {
 	text    string
 	output  string // the last lines of a job
 	context string // a line about its thing, shared with other items
+	advice  string // likewise; see incident.Incident.Advice
 	title   string // see incident.Incident.Title
 	page    string // see pageOf
 
@@ -275,6 +276,8 @@ func (r *Receiver) attribute(items []*item, in *incident.Incident) {
 		it.grave, it.warning = in.IsGrave(), in.Severity() == wire.SeverityWarning
 		if it.says = trouble; it.tone != bad {
 			it.says, it.after = describeRelief(in, it.tone)
+		} else {
+			it.advice = in.Advice()
 		}
 		if it.member && in.Subject.Kind == wire.SubjectService && (partial || it.tone == untracked) {
 			it.standAlone()

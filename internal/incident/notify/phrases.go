@@ -46,6 +46,8 @@ func describePast(in *incident.Incident) string {
 	hadMinimum := in.Cause == wire.IncidentMissing || in.IsOutage && in.Declared
 
 	switch {
+	case in.IsStopped():
+		return "was " + thing.Down
 	case service && hadMinimum:
 		return "was below its minimum"
 	case in.Device:
