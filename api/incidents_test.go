@@ -176,6 +176,7 @@ func TestPruningMakesUpForNewExpectationsAtTheLimit(t *testing.T) {
 		g.node.do(ledger.Declare("default", full, nil))
 		const list = `{"expectations":[{"subject":{"kind":"lock","name":"0"},"tolerate":1},{"subject":{"kind":"lock","name":"new"}}]`
 		g.do("POST", wire.PathExpectations, list+"}").refuses(wire.CodeQuotaExceeded)
+		g.do("POST", wire.PathExpectations, list+`,"dry_run":true}`).refuses(wire.CodeQuotaExceeded)
 		if d := into[wire.Declared](g.do("POST", wire.PathExpectations, list+`,"prune":true}`).is(200)); d.Changed != 2 || len(d.Deleted) != len(full)-1 {
 			t.Errorf("changed %d, deleted %d", d.Changed, len(d.Deleted))
 		}

@@ -89,6 +89,9 @@ func (c *WriteIncidents) put(s *State) {
 	s.forgetUndeclared(c.Records)
 }
 
+// CheckIncidents returns OK if the conditions and the limits of a command hold now, or else its code. It writes nothing.
+func (s *State) CheckIncidents(c *WriteIncidents) Code { return c.check(s) }
+
 // IncidentValue returns the value of a record, or "".
 func (s *State) IncidentValue(k IncidentKey) string { return s.incidents.Get(k) }
 

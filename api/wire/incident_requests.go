@@ -71,7 +71,8 @@ type Expectations struct {
 // Declaration is the request that sets expectations, all or none.
 type Declaration struct {
 	Expectations []Expectation `json:"expectations"`
-	Prune        bool          `json:"prune,omitempty"` // deletes the other expectations of the namespace
+	Prune        bool          `json:"prune,omitempty"`   // deletes the other expectations of the namespace
+	DryRun       bool          `json:"dry_run,omitempty"` // checks the request and reports its changes, but writes nothing
 }
 
 // Declared is the response to a Declaration.
@@ -79,4 +80,17 @@ type Declared struct {
 	Expectations []Expectation `json:"expectations"` // those of the request, as they are stored
 	Changed      int           `json:"changed"`      // how many of them are new or different
 	Deleted      []Subject     `json:"deleted"`      // by Prune
+
+	Changes []ExpectationChange `json:"changes"`           // the new and different ones, and then the deleted ones
+	DryRun  bool                `json:"dry_run,omitempty"` // nothing was written
+}
+
+// ExpectationChange is what a Declaration does to one expectation, and to its job.
+type ExpectationChange struct {
+	Subject Subject      `json:"subject"`
+	Before  *Expectation `json:"before,omitempty"` // nil if it is new
+	After   *Expectation `json:"after,omitempty"`  // nil if it is deleted
+
+	JobBefore *Job `json:"job_before,omitempty"` // nil if there was no job
+	JobAfter  *Job `json:"job_after,omitempty"`  // nil if no job remains
 }

@@ -141,7 +141,8 @@ type Expectation struct {
 	Subject Subject `json:"subject"`
 	// LockName is the name of a lock, if that differs from its key in Subject.
 	LockName string `json:"lock_name,omitempty"`
-	// Min is the least number of healthy instances of a service; 0 declares none. Other subjects need one.
+	// Min is the least number of healthy instances of a service. With 0 it may scale to zero: a clean stop of its
+	// last server is no outage. Other subjects need one.
 	Min int `json:"min,omitempty"`
 	// Tolerate is how many failures in a row open no incident.
 	Tolerate int `json:"tolerate,omitempty"`

@@ -168,7 +168,7 @@ function silenceRow(silence) {
 function expectationRow(expectation) {
   const { subject, min, tolerate, grace_ms: grace, created_at: created } = expectation;
   const ofJob = subject.kind === 'job' && html`must run ${expectation.schedule ? 'on the schedule' : ''} ${scheduleWords(expectation)}`;
-  const ofService = min ? `needs ${formatCount(min, 'healthy instance')}` : 'has no minimum';
+  const ofService = min ? `needs ${formatCount(min, 'healthy instance')}` : 'may scale to zero';
   return html`<li>
     <b>${kindAndLink({ ...subject, name: expectation.lock_name ?? subject.name })}</b>
     <span>${ofJob || (subject.kind === 'service' ? ofService : subject.kind === 'lock' ? 'must be held' : 'must be there')}</span>

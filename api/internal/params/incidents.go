@@ -222,14 +222,14 @@ func StoredSubject(s wire.Subject) wire.Subject {
 
 // Declaration takes the members of a wire.Declaration with at most limit expectations.
 func (f *Members) Declaration(ns string, limit int, limits backend.Limits) (d wire.Declaration) {
-	prune, _ := f.TakeKind("prune", codec.Bool)
+	prune, dryRun := f.flag("prune"), f.flag("dry_run")
 	v, found := f.TakeKind(Expectations, codec.List)
 	f.Require(Expectations, found)
 	if len(v.List) > limit {
 		f.Fail(Expectations, "%d expectations: a namespace has at most %d", len(v.List), limit)
 		return d
 	}
-	d = wire.Declaration{Expectations: make([]wire.Expectation, len(v.List)), Prune: prune.Text == "true"}
+	d = wire.Declaration{Expectations: make([]wire.Expectation, len(v.List)), Prune: prune, DryRun: dryRun}
 	seen := make(map[wire.Subject]bool, len(v.List))
 	for i, item := range v.List {
 		f.nested(fmt.Sprintf("%s[%d]", Expectations, i), item, func(inner *Members) {
@@ -251,7 +251,7 @@ func (f *Members) expectation(ns string) wire.Expectation {
 	if named, _ := f.Text(NS, IsService); named != "" && named != ns {
 		f.Fail(NS, "is %s, but the request is for the namespace %s: leave it out, or name that namespace", named, ns)
 	}
-	f.TakeKind("created_at", codec.Text)
+	_, isListed := f.TakeKind("created_at", codec.Text) // a list in CBOR omits a minimum of 0
 	var name string
 	v, found := f.TakeKind(Subject, codec.Object)
 	if f.Require(Subject, found); found {
@@ -262,13 +262,14 @@ func (f *Members) expectation(ns string) wire.Expectation {
 		})
 	}
 	x.LockName = f.lockName(x.Subject, name)
-	minimum, _ := f.integer("min", 0, wire.MaxMinimum)
+	minimum, hasMinimum := f.integer("min", 0, wire.MaxMinimum)
 	tolerate, _ := f.integer("tolerate", 0, wire.MaxTolerate)
 	grace, _ := f.integer("grace_ms", 0, uint64(wire.MaxGrace.Milliseconds()))
 	x.Tolerate, x.GraceMS = int(tolerate), int64(grace)
+	saysNothing := !hasMinimum && !isListed && tolerate+grace == 0
 	switch isService := x.Subject.Kind == wire.SubjectService; {
-	case isService && minimum+tolerate+grace == 0:
-		f.Fail("min", "is missing: give a service a minimum, a tolerance or a grace")
+	case isService && saysNothing:
+		f.Fail("min", "is missing: want the number of healthy instances that the service needs, or 0 if it may scale to zero")
 	case isService:
 		x.Min = int(minimum)
 	case minimum > 1:

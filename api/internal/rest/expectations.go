@@ -1,10 +1,8 @@
 package rest
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"reflect"
 	"slices"
 
 	"github.com/rollcall/rollcall/api/internal/access"
@@ -19,7 +17,7 @@ func (s *Incidents) GetExpectations(_ context.Context, r *exchange.Request) (exc
 	return exchange.OK(wire.Expectations{Expectations: expectationsOf(s.Incidents.Stored(), r.NS)}), nil
 }
 
-// PostExpectations sets expectations in one command. An unchanged one keeps its CreatedAt, and so its grace.
+// PostExpectations sets expectations in one command, or in a dry run only says what that would change.
 func (s *Incidents) PostExpectations(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	if err := s.Access.AuthorizeNamespace(r.Caller, access.PermissionManageIncidents, r.NS); err != nil { // before the costly validation
 		return exchange.Response{}, err
@@ -30,36 +28,26 @@ func (s *Incidents) PostExpectations(ctx context.Context, r *exchange.Request) (
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	before, others := expectationsOf(s.Incidents.Stored(), r.NS), map[wire.Subject]wire.Expectation{}
-	for _, x := range before {
-		others[params.StoredSubject(x.Subject)] = x
+
+	plan := planDeclaration(d, expectationsOf(s.Incidents.Stored(), r.NS), s.now())
+	if len(plan.Changes) == 0 {
+		return exchange.OK(plan), nil
 	}
-	body, now := wire.Declared{Expectations: d.Expectations, Deleted: []wire.Subject{}}, s.now()
+	previewJobs(s.Node.View, r.NS, plan.Changes)
+
+	c := ledger.Declare(r.NS, plan.Expectations, plan.Deleted)
+	if d.DryRun {
+		return exchange.OK(plan), s.rehearse(c, params.Expectations)
+	}
+
 	var changed []wire.Subject
-	for i := range d.Expectations {
-		x := &d.Expectations[i]
-		key := params.StoredSubject(x.Subject)
-		old := others[key]
-		x.CreatedAt, x.LockName = old.CreatedAt, cmp.Or(x.LockName, old.LockName) // a client may send only the key
-		if !reflect.DeepEqual(*x, old) {
-			changed = append(changed, x.Subject)
-		}
-		if old.LockName = x.LockName; !reflect.DeepEqual(*x, old) { // the name alone does not restart the grace
-			x.CreatedAt = now
-		}
-		delete(others, key)
+	for _, change := range plan.Changes[:plan.Changed] {
+		changed = append(changed, change.Subject)
 	}
-	for _, x := range before {
-		if _, undeclared := others[params.StoredSubject(x.Subject)]; undeclared && d.Prune {
-			body.Deleted = append(body.Deleted, x.Subject)
-		}
-	}
-	if body.Changed = len(changed); body.Changed+len(body.Deleted) > 0 {
-		err = s.commit(ctx, ledger.Declare(r.NS, d.Expectations, body.Deleted), params.Expectations)
-		auditSubjects(r, "expect", err, changed...)
-		auditSubjects(r, "expect_delete", err, body.Deleted...)
-	}
-	return exchange.OK(body), err
+	err = s.commit(ctx, c, params.Expectations)
+	auditSubjects(r, "expect", err, changed...)
+	auditSubjects(r, "expect_delete", err, plan.Deleted...)
+	return exchange.OK(plan), err
 }
 
 // DeleteExpectation deletes an expectation, and returns it as it was.

@@ -187,14 +187,29 @@ func prepareWrite(ctx context.Context, s *ops.Service, r *exchange.Request, perm
 
 // commit commits a command, and returns its refusal as an error. what names its records.
 func (s *Incidents) commit(ctx context.Context, c *registry.WriteIncidents, what string) error {
-	switch result, err := s.Commit(ctx, c); {
-	case err != nil || result.Code == registry.OK:
+	result, err := s.Commit(ctx, c)
+	if err != nil {
 		return err
-	case result.Code == registry.OverQuota:
+	}
+	return refusalOf(c, result.Code, what)
+}
+
+// rehearse returns the refusal that commit would return now, and writes nothing.
+func (s *Incidents) rehearse(c *registry.WriteIncidents, what string) error {
+	var code registry.Code
+	s.Node.View(func(r *registry.Replica, _ time.Duration) { code = r.CheckIncidents(c) })
+	return refusalOf(c, code, what)
+}
+
+func refusalOf(c *registry.WriteIncidents, code registry.Code, what string) error {
+	switch code {
+	case registry.OK:
+		return nil
+	case registry.OverQuota:
 		return wire.NewProblem(wire.CodeQuotaExceeded,
 			fmt.Sprintf("a namespace has at most %d %s, and a cluster %d: delete those that are not needed", c.LimitPerNS, what, c.Limit))
 	default:
-		return fmt.Errorf("the command for %s was refused with code %d", what, result.Code)
+		return fmt.Errorf("the command for %s was refused with code %d", what, code)
 	}
 }
 

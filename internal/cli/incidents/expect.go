@@ -21,7 +21,6 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
-	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
 // kinds are the words for what can be expected, on the command line and in a file.
@@ -53,6 +52,7 @@ type expectCommand struct {
 	tags                      []string
 	file                      string
 	prune, remove, awaitRetry bool
+	dryRun                    bool
 }
 
 func newExpectCmd() *cobra.Command {
@@ -64,6 +64,7 @@ func newExpectCmd() *cobra.Command {
 		Long: `Declare that a service, machine, id, job or lock must be there. If it is missing for the grace, an incident opens, even
 after a clean shutdown. Declaring a name again replaces its expectation. Without arguments, list the expectations.
 A job must run on its --schedule, or within its --ttl, even if it has never run. These values override those of its pings.
+Deleting the expectation retires a job whose pings give no schedule or TTL in its place.
 
 --file declares all expectations of a YAML file, or none if one is wrong. It also takes what the list prints with -o json.
 
@@ -79,7 +80,7 @@ A job must run on its --schedule, or within its --ttl, even if it has never run.
       service: db
       tags: [team-storage]
       tolerate: 1`,
-		Example: "  rollcall expect service web --min 3 --grace 2m\n  rollcall expect machine db1 db2\n  rollcall expect lock cron --delete\n  rollcall expect -f expected.yaml --prune",
+		Example: "  rollcall expect service web --min 3 --grace 2m\n  rollcall expect machine db1 db2\n  rollcall expect lock cron --delete\n  rollcall expect -f expected.yaml --prune --dry-run",
 		Args:    cobra.ArbitraryArgs,
 		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 			if len(args) > 0 {
@@ -89,7 +90,7 @@ A job must run on its --schedule, or within its --ttl, even if it has never run.
 		},
 	}, c.run, &c.Consistency)
 	f := cmd.Flags()
-	f.IntVar(&c.minimum, "min", 1, "the least number of healthy instances of a service; 0 declares none")
+	f.IntVar(&c.minimum, "min", 1, "the least number of healthy instances of a service; with 0 it may scale to zero, so that a clean stop of its last server is no outage")
 	f.IntVar(&c.tolerate, "tolerate", 0, "how many failures in a row open no incident")
 	f.DurationVar(&c.grace, "grace", 0, "how long it may be missing; "+render.Duration(incident.DefaultGrace)+" unless set. For a job, how late a run may be; "+render.Duration(wire.DefaultJobGrace)+" with a schedule")
 	f.StringVar(&c.schedule, "schedule", "", "when a job runs: a cron expression in quotes, or @daily and the like")
@@ -102,6 +103,7 @@ A job must run on its --schedule, or within its --ttl, even if it has never run.
 	f.BoolVar(&c.remove, "delete", false, "delete the expectations of these names")
 	f.StringVarP(&c.file, "file", "f", "", "declare the expectations in this file; - is standard input")
 	f.BoolVar(&c.prune, "prune", false, "with --file: delete the namespace's other expectations")
+	f.BoolVar(&c.dryRun, "dry-run", false, "let the cluster check the declaration, and show what would change")
 	command.RefuseEmpty(cmd, "file", "schedule", "tz", "service")
 	return cmd
 }
@@ -121,6 +123,8 @@ func (c *expectCommand) run(cmd *cobra.Command, r *command.Client, args []string
 		return c.declare(cmd, r, list, places)
 	case c.prune:
 		return exit.Usagef("--prune needs --file")
+	case c.dryRun && (c.remove || len(args) == 0):
+		return exit.Usagef("--dry-run needs --file or names to declare, and excludes --delete")
 	case len(args) == 0 && !tuned && !c.remove:
 		return c.list(cmd, r)
 	case len(args) < 2 || !slices.Contains(kinds, args[0]):
@@ -169,7 +173,8 @@ func refusedItem(err error) (index int, complaint string, ok bool) {
 
 // declare sends expectations. places says where each stands in a file, if there is one.
 func (c *expectCommand) declare(cmd *cobra.Command, r *command.Client, list []wire.Expectation, places []string) error {
-	request := command.Request{Method: http.MethodPost, Path: wire.PathExpectations, Body: wire.Declaration{Expectations: list, Prune: c.prune}}
+	declaration := wire.Declaration{Expectations: list, Prune: c.prune, DryRun: c.dryRun}
+	request := command.Request{Method: http.MethodPost, Path: wire.PathExpectations, Body: declaration}
 	done, body, err := command.RequestJSON[wire.Declared](cmd.Context(), r, request)
 	if i, complaint, ok := refusedItem(err); ok {
 		switch {
@@ -184,19 +189,13 @@ func (c *expectCommand) declare(cmd *cobra.Command, r *command.Client, list []wi
 	}
 
 	defer command.Hint(cmd, func(ctx context.Context) []string { return hintAtMissingAgents(ctx, r, c.Namespace(), list) })
-	if c.file == "" {
-		return c.printTable(cmd, body, done.Expectations)
+	switch {
+	case c.dryRun:
+		return c.Printf(cmd.OutOrStdout(), body, "%s", describeDryRun(c.Namespace(), done))
+	case c.file != "":
+		return c.Printf(cmd.OutOrStdout(), body, "%s", describeDeclared(c.Namespace(), done))
 	}
-	var text strings.Builder
-	fmt.Fprintf(&text, "Declared %s in namespace %s: %d new or changed.\n", words.Count(len(list), "expectation"), c.Namespace(), done.Changed)
-	for _, s := range done.Deleted {
-		text.WriteString(describeDeleted(s))
-	}
-	return c.Printf(cmd.OutOrStdout(), body, "%s", text.String())
-}
-
-func describeDeleted(s wire.Subject) string {
-	return "Deleted the expectation of " + render.Printable(s.Kind+" "+s.Name) + ".\n"
+	return c.printTable(cmd, body, done.Expectations)
 }
 
 func (c *expectCommand) withdraw(cmd *cobra.Command, r *command.Client, list []wire.Expectation) error {
@@ -207,12 +206,30 @@ func (c *expectCommand) withdraw(cmd *cobra.Command, r *command.Client, list []w
 		if err != nil {
 			return err
 		}
-		deleted.Subject.Name = cmp.Or(x.LockName, deleted.LockName, deleted.Subject.Name)
-		if err := c.Printf(cmd.OutOrStdout(), body, "%s", describeDeleted(deleted.Subject)); err != nil {
+
+		deleted.LockName = cmp.Or(x.LockName, deleted.LockName)
+		job, err := fetchRemainingJob(cmd.Context(), r, deleted.Subject)
+		if err != nil {
+			return fmt.Errorf("the expectation of %s is deleted, but what remains of the job is unknown: %w", nameSubject(deleted), err)
+		}
+		if err := c.Printf(cmd.OutOrStdout(), body, "%s", describeWithdrawn(deleted, job)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// fetchRemainingJob returns the job of a deleted expectation, or nil if there is none.
+func fetchRemainingJob(ctx context.Context, r *command.Client, s wire.Subject) (*wire.Job, error) {
+	if s.Kind != wire.SubjectJob {
+		return nil, nil
+	}
+
+	job, err := fetch[wire.Job](ctx, r, jobPath(s.Name), url.Values{"consistency": {"leader"}}, io.Discard)
+	if errors.Is(err, wire.CodeNotFound) {
+		return nil, nil
+	}
+	return job, err
 }
 
 func (c *expectCommand) list(cmd *cobra.Command, r *command.Client) error {
@@ -242,14 +259,11 @@ func (c *expectCommand) printTable(cmd *cobra.Command, result any, list []wire.E
 func printExpectations(w io.Writer, list []wire.Expectation) error {
 	t := render.NewTable(w, "KIND", "NAME", "MIN", "TOLERATE", "GRACE", "SCHEDULE", "MAX DURATION", "DECLARED (UTC)")
 	for _, x := range list {
-		minimum, grace := "", incident.DefaultGrace.Milliseconds()
-		if x.Min > 0 {
-			minimum = strconv.Itoa(x.Min)
-		}
+		grace := incident.DefaultGrace.Milliseconds()
 		if x.Subject.Kind == wire.SubjectJob {
 			grace = defaultGraceMS(x.Timing())
 		}
-		t.AddRow(x.Subject.Kind, x.Subject.Name, minimum, strconv.Itoa(x.Tolerate), formatSetting(cmp.Or(x.GraceMS, grace)),
+		t.AddRow(x.Subject.Kind, x.Subject.Name, formatMinimum(&x), strconv.Itoa(x.Tolerate), formatSetting(cmp.Or(x.GraceMS, grace)),
 			render.Schedule(x.Timing()), formatSetting(x.MaxDurationMS), x.CreatedAt.Time().Format(time.DateTime))
 	}
 	return t.Print()

@@ -161,7 +161,12 @@ func parseExpectation(item *yaml.Node) (x wire.Expectation, _ error) {
 		named := newExpectation(wire.SubjectService, x.Service)
 		subjects, x.Subject, x.Service, defaultMin = subjects+1, named.Subject, "", named.Min
 	}
-	if x.Min, x.Tolerate = int(minimum), int(tolerate); minimum < 0 {
+	if x.Subject.Kind == wire.SubjectService && tolerate+x.GraceMS == 0 {
+		defaultMin = 1 // also under the key subject, where a service with other values has 0, as in the HTTP API
+	}
+
+	x.Min, x.Tolerate = int(minimum), int(tolerate)
+	if minimum < 0 {
 		x.Min = defaultMin
 	}
 	if err == nil && subjects != 1 {

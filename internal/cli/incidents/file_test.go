@@ -27,6 +27,13 @@ func TestFileIsReadAsPeopleSaveIt(t *testing.T) {
 	}
 }
 
+func TestBareServiceUnderSubjectNeedsOneInstance(t *testing.T) {
+	got, _, err := readFile("-", strings.NewReader("expectations: [subject: {kind: service, name: web}]"))
+	if err != nil || got[0].Min != 1 {
+		t.Errorf("got %+v and %v, want a minimum of 1", got, err)
+	}
+}
+
 func TestMistakesInAFileNameTheirLine(t *testing.T) {
 	const head = "expectations:\n  - service: web\n"
 	for text, want := range map[string]string{
