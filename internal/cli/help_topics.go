@@ -58,7 +58,7 @@ var flagTopics = map[string][]topic{
 		{"History and paging", "at at-revision limit cursor"},
 	},
 	"expect": {
-		{commonFlags, "min grace tolerate delete file prune"},
+		{commonFlags, "min grace tolerate delete file prune dry-run"},
 		{"Cron jobs", "schedule tz ttl max-duration await-retry service tag"},
 	},
 	"silence": {

@@ -141,7 +141,7 @@ func TestYearOfAWeekdayJob(t *testing.T) {
 			mayFailOver(due.UnixMilli() - 4*60*minute - random.Int64N(600)*minute)
 			if due.Month() == time.November && due.Day() == 13 {
 				quietUntil(due.UnixMilli() + 270*minute)
-				if texts := c.until(c.Wall + 2*minute); !strings.Contains(texts, "audit is late: it missed the run that was due at 2027-11-13 06:00:00 CET") {
+				if texts := c.until(c.Wall + 2*minute); !strings.Contains(texts, "audit is late: it missed the run that was due at 2027-11-13 06:00:00 +0100 CET") {
 					t.Fatalf("the yearly job: %q", texts)
 				}
 				audit = job.Load(c.View, ns, "audit")

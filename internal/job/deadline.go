@@ -203,6 +203,5 @@ func (j *Job) isDisplaced() bool {
 
 // format returns a time as the job's own clock shows it.
 func (j *Job) format(t wire.Time) string {
-	zone := loadZone(j.timing().TZ)
-	return t.Time().In(cmp.Or(zone, time.UTC)).Format(time.DateTime + " MST")
+	return words.Time(t.Time().In(cmp.Or(loadZone(j.timing().TZ), time.UTC)))
 }

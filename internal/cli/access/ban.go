@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/thing"
 )
@@ -46,7 +47,7 @@ Without an owner, list the bans and the kicks of about the last hour.`,
 	}, c.run, &c, &c.Consistency)
 	f := cmd.Flags()
 	f.DurationVar(&c.length, "for", 0, "how long the ban lasts, at most 366d")
-	f.StringVar(&c.until, "until", "", "when the ban ends, such as 2027-03-01T10:00:00Z")
+	f.StringVar(&c.until, "until", "", "when the ban ends, such as '2027-03-01 10:00' in local time")
 	f.BoolVar(&c.end, "end", false, "lift the ban now")
 	command.RefuseEmpty(cmd, "until")
 	return cmd
@@ -71,8 +72,8 @@ func (c *banCommand) run(cmd *cobra.Command, r *command.Client, args []string) (
 	case c.end:
 		return c.lift(cmd, r, args[0])
 	case dated:
-		if until, err = time.Parse(time.RFC3339, c.until); err != nil {
-			return exit.Usagef("--until %q: want a time such as 2027-03-01T10:00:00Z", c.until)
+		if until, err = flagparse.ClockOf(cmd).Future("--until", c.until); err != nil {
+			return err
 		}
 	}
 	if length := until.Sub(now); length < time.Second || length > wire.MaxBanLife {

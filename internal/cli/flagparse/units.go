@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/lib/duration"
 )
 
@@ -82,31 +81,6 @@ func Duration(text string) (time.Duration, error) {
 		return 0, errNotDuration
 	}
 	return d, nil
-}
-
-// PastTime parses the value of a flag: a time, or a duration before now.
-func PastTime(flag, text string, now time.Time) (time.Time, error) {
-	if ago, err := Duration(text); err == nil && ago >= 0 {
-		return now.Add(-ago), nil
-	}
-	at, err := time.Parse(time.RFC3339, text)
-	if err != nil {
-		return time.Time{}, exit.Usagef("%s %q: want a time such as 2026-11-22T10:00:00Z, or a duration such as 10m for ten minutes ago", flag, text)
-	}
-	return at, nil
-}
-
-// FutureTime parses the value of a flag: a time, which is read in zone unless it has an offset, or a duration after now.
-func FutureTime(flag, text string, now time.Time, zone *time.Location) (time.Time, error) {
-	if ahead, err := Duration(text); err == nil && ahead >= 0 {
-		return now.Add(ahead).Truncate(time.Second), nil
-	}
-	for _, layout := range [...]string{time.RFC3339, time.DateTime, "2006-01-02 15:04"} {
-		if at, err := time.ParseInLocation(layout, text, zone); err == nil && at.Unix() > 0 {
-			return at, nil
-		}
-	}
-	return time.Time{}, exit.Usagef("%s %q: want a time such as '2027-01-03 02:00' or 2027-01-03T02:00:00Z, or a duration such as 3h for in three hours", flag, text)
 }
 
 // sizeWithUnit excludes 1,5GB and 65.536, whose separators mean different things in

@@ -264,7 +264,7 @@ func printExpectations(w io.Writer, list []wire.Expectation) error {
 			grace = defaultGraceMS(x.Timing())
 		}
 		t.AddRow(x.Subject.Kind, x.Subject.Name, formatMinimum(&x), strconv.Itoa(x.Tolerate), formatSetting(cmp.Or(x.GraceMS, grace)),
-			render.Schedule(x.Timing()), formatSetting(x.MaxDurationMS), x.CreatedAt.Time().Format(time.DateTime))
+			render.Schedule(x.Timing()), formatSetting(x.MaxDurationMS), render.SecondCell(x.CreatedAt))
 	}
 	return t.Print()
 }

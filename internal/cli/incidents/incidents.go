@@ -49,7 +49,7 @@ has that name. For a name that is a number, use --subject.`,
 	}, c.run, &c.Consistency)
 	f := cmd.Flags()
 	f.BoolVar(&c.all, "all", false, "list the ended incidents too")
-	f.StringVar(&c.since, "since", "", "like --all, without those that ended before this time: 2026-11-22T10:00:00Z, or 7d for seven days ago")
+	f.StringVar(&c.since, "since", "", "like --all, without those that ended before this time: '2026-11-22 10:00' in local time, or 7d for seven days ago")
 	f.StringVar(&c.service, "service", "", "only the incidents of this service")
 	f.StringVar(&c.subject, "subject", "", "only those of the machine, id, service or lock with this name")
 	f.IntVar(&c.limit, "limit", wire.DefaultLimit, "how many incidents to list at most; 0 for no limit")
@@ -76,7 +76,7 @@ func (c *listCommand) run(cmd *cobra.Command, r *command.Client, args []string) 
 	command.SetUnlessEmpty(query, "service", c.service)
 	command.SetUnlessEmpty(query, "subject", c.subject)
 	if c.since != "" {
-		since, err := flagparse.PastTime("since", c.since, time.Now())
+		since, err := flagparse.ClockOf(cmd).Past("--since", c.since)
 		if err != nil {
 			return err
 		}
@@ -158,7 +158,7 @@ func printIncidents(w io.Writer, list []wire.Incident, wide bool) error {
 	t := render.NewExtendedTable(w, wide, []string{"ID", "STATE", "SINCE (UTC)", "SUMMARY"}, "SEVERITY")
 	for i := range list {
 		in := &list[i]
-		t.AddRow(strconv.FormatUint(in.ID, 10), stateOf(in), in.Since.Time().Format(time.DateTime), in.Summary, in.Severity)
+		t.AddRow(strconv.FormatUint(in.ID, 10), stateOf(in), render.SecondCell(in.Since), in.Summary, in.Severity)
 	}
 	return t.Print()
 }

@@ -3,6 +3,7 @@ package incidents
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -18,7 +19,9 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/localzone"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
+	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
 // matchFlags are the flags that name what a silence matches.
@@ -57,9 +60,9 @@ With --from the silence starts later, and with --schedule it recurs. Such plans 
 	f := cmd.Flags()
 	f.DurationVar(&c.length, "for", 0, "how long the silence lasts, at most 30d")
 	f.BoolVar(&c.end, "end", false, "end the silence now")
-	f.StringVar(&c.from, "from", "", "when the silence starts: '2027-01-03 02:00', 2027-01-03T02:00:00Z, or 3h for in three hours")
+	f.StringVar(&c.from, "from", "", "when the silence starts: '2027-01-03 02:00' in local time, or 3h for in three hours")
 	f.StringVar(&c.schedule, "schedule", "", "when the silence recurs: a cron expression in quotes, or @daily and the like")
-	f.StringVar(&c.tz, "tz", "", "time zone of --schedule or --from, such as Europe/Berlin (default: UTC)")
+	f.StringVar(&c.tz, "tz", "", "time zone of --schedule or --from, such as Europe/Berlin (default: the local zone)")
 	f.BoolVar(&c.planned, "planned", false, "with --end, delete all plans of the name; with -o json, also list the plans")
 	f.String(wire.MatchID, "", "silence this id")
 	f.String(wire.MatchService, "", "silence this service")
@@ -91,7 +94,7 @@ func (c *silenceCommand) run(cmd *cobra.Command, r *command.Client, names []stri
 		return exit.Usagef("a planned silence wants --from or --schedule")
 	}
 	want := &wire.NewSilence{Match: match, Name: names[0], ForMS: c.length.Milliseconds(), Reason: c.note.Reason, Author: c.note.Author}
-	if err := c.readPlan(want); err != nil {
+	if err := c.readPlan(cmd, want); err != nil {
 		return err
 	}
 	if c.end {
@@ -101,22 +104,34 @@ func (c *silenceCommand) run(cmd *cobra.Command, r *command.Client, names []stri
 }
 
 // readPlan adds --from, --schedule and --tz to a request.
-func (c *silenceCommand) readPlan(s *wire.NewSilence) error {
+func (c *silenceCommand) readPlan(cmd *cobra.Command, s *wire.NewSilence) error {
+	if c.schedule != "" {
+		s.Schedule = cmp.Or(strings.Join(strings.Fields(c.schedule), " "), c.schedule)
+		s.TZ = cmp.Or(c.tz, localzone.OfProcess())
+	}
 	if c.from == "" {
-		s.Schedule, s.TZ = cmp.Or(strings.Join(strings.Fields(c.schedule), " "), c.schedule), c.tz
 		return nil
 	}
-	zone, err := time.LoadLocation(c.tz)
-	if err != nil {
-		return exit.Usagef("--tz %q: want the name of a time zone, such as Europe/Berlin or UTC", c.tz)
+
+	clock := flagparse.ClockOf(cmd)
+	if c.tz != "" {
+		zone, err := time.LoadLocation(c.tz)
+		if err != nil {
+			return exit.Usagef("--tz %q: want the name of a time zone, such as Europe/Berlin or UTC", c.tz)
+		}
+		clock.Zone = zone
 	}
-	from, err := flagparse.FutureTime("--from", c.from, time.Now(), zone)
-	s.From = wire.Time(from.UnixMilli())
+
+	from, err := clock.Future("--from", c.from)
+	s.From = max(1, wire.Time(from.UnixMilli())) // 0 would mean now
 	return err
 }
 
 func (c *silenceCommand) set(cmd *cobra.Command, r *command.Client, want *wire.NewSilence) error {
 	s, body, err := command.RequestJSON[wire.Silence](cmd.Context(), r, command.Request{Method: http.MethodPost, Path: wire.PathSilences, Body: want})
+	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Field == "tz" && c.tz == "" {
+		return exit.Usagef("the cluster does not know the local time zone %q: add --tz, such as --tz Europe/Berlin", want.TZ)
+	}
 	if err != nil {
 		return err
 	}
@@ -147,12 +162,20 @@ func describeSilence(s *wire.Silence) string {
 func describeTimes(s *wire.Silence) string {
 	text := "until " + render.Minute(s.Until)
 	if isPlan(*s) {
-		text = "from " + render.Minute(s.From) + " " + text
+		text = "from " + formatStart(s.From) + " " + text
 	}
 	if s.Schedule != "" {
 		text += render.Printable(fmt.Sprintf(", and then on the schedule %s (%s)", s.Schedule, s.TZ))
 	}
 	return describeSilence(s) + " " + text
+}
+
+// formatStart keeps the seconds of a plan's start, because --end --from needs them.
+func formatStart(from wire.Time) string {
+	if from.Time().Second() != 0 {
+		return words.Time(from.Time())
+	}
+	return render.Minute(from)
 }
 
 // describePlan returns the flags that set a planned silence.
@@ -191,7 +214,7 @@ func (c *silenceCommand) list(cmd *cobra.Command, r *command.Client) error {
 	return c.Print(cmd.OutOrStdout(), list, func(w io.Writer, _ bool) error {
 		t := render.NewTable(w, "NAME", "MATCH", "UNTIL (UTC)", "AUTHOR", "REASON")
 		for _, s := range inForce.Silences {
-			t.AddRow(s.Name, s.Match, s.Until.Time().Format(time.DateTime), s.Author, s.Reason)
+			t.AddRow(s.Name, s.Match, render.SecondCell(s.Until), s.Author, s.Reason)
 		}
 		if len(inForce.Silences) == 0 {
 			fmt.Fprintln(w, "No silence is in force.")
@@ -202,7 +225,7 @@ func (c *silenceCommand) list(cmd *cobra.Command, r *command.Client) error {
 		t = render.NewTable(w, "PLANNED", "MATCH", "FROM (UTC)", "PLAN", "AUTHOR", "REASON")
 		for _, s := range all.Silences {
 			if isPlan(s) {
-				t.AddRow(s.Name, s.Match, s.From.Time().Format(time.DateTime), describePlan(&s), s.Author, s.Reason)
+				t.AddRow(s.Name, s.Match, render.SecondCell(s.From), describePlan(&s), s.Author, s.Reason)
 			}
 		}
 		return t.Print()

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -154,7 +153,7 @@ func newDrainsCmd() *cobra.Command {
 		return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, _ bool) error {
 			t := render.NewTable(w, "ID", "SINCE (UTC)", "AUTHOR", "REASON")
 			for _, d := range list.Drains {
-				t.AddRow(d.ID, d.CreatedAt.Time().Format(time.DateTime), d.Author, d.Reason)
+				t.AddRow(d.ID, render.SecondCell(d.CreatedAt), d.Author, d.Reason)
 			}
 			return t.Print()
 		})

@@ -157,7 +157,7 @@ func (c *aliveCommand) query(cmd *cobra.Command, args []string) (url.Values, err
 	if cmd.Flags().Changed("flapping") {
 		q.Set("flapping", strconv.FormatBool(c.flapping))
 	}
-	return q, c.pastMoment.addToQuery(q)
+	return q, c.pastMoment.addToQuery(cmd, q)
 }
 
 // fetchLeases returns one page of leases if the user asked for one, else all leases, and the
@@ -374,13 +374,13 @@ type pastMoment struct {
 
 func (m *pastMoment) AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&m.at, "at", "", "list the leases that were alive at this time: 2026-11-22T10:00:00Z, or 10m for ten minutes ago")
+	f.StringVar(&m.at, "at", "", "list the leases that were alive at this time: '2026-11-22 10:00' in local time, or 10m for ten minutes ago")
 	f.Uint64Var(&m.revision, "at-revision", 0, "list the leases that were alive at this revision")
 }
 
 func (m *pastMoment) isSet() bool { return m.at != "" || m.revision != 0 }
 
-func (m *pastMoment) addToQuery(q url.Values) error {
+func (m *pastMoment) addToQuery(cmd *cobra.Command, q url.Values) error {
 	if m.at != "" && m.revision != 0 {
 		return exit.Usagef("--at and --at-revision exclude each other")
 	}
@@ -390,7 +390,7 @@ func (m *pastMoment) addToQuery(q url.Values) error {
 	if m.at == "" {
 		return nil
 	}
-	at, err := flagparse.PastTime("at", m.at, time.Now())
+	at, err := flagparse.ClockOf(cmd).Past("--at", m.at)
 	if err != nil {
 		return err
 	}

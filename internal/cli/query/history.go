@@ -133,7 +133,7 @@ func historyRow(e *wire.Event) []string {
 		ttl = render.Milliseconds(e.Lease.TTLMS)
 	}
 	return []string{
-		e.At.Time().Format(render.TimeLayout), e.Type, strconv.FormatUint(e.Epoch, 10),
+		render.MillisecondCell(e.At), e.Type, strconv.FormatUint(e.Epoch, 10),
 		ttl, silent, late, judge, strconv.FormatUint(e.Revision, 10),
 	}
 }

@@ -31,18 +31,18 @@ var past = []wire.Event{
 
 func TestHistoryTable(t *testing.T) {
 	clitest.CheckText(t, func(w io.Writer) error { return printHistory(w, past[1:4], true) }, `
-AT (UTC)                 EVENT       EPOCH  TTL  SILENT  LATE   JUDGE  REVISION
-2026-11-22 10:00:08.250  registered  8      10s  -       -      -      8
-2026-11-22 10:00:07.250  expired     5      10s  10s     102ms  n1     7
-2026-11-22 10:00:05.250  replaced    5      5s   300ms   -      -      5
+AT (UTC)                  EVENT       EPOCH  TTL  SILENT  LATE   JUDGE  REVISION
+2026-11-22 10:00:08.250Z  registered  8      10s  -       -      -      8
+2026-11-22 10:00:07.250Z  expired     5      10s  10s     102ms  n1     7
+2026-11-22 10:00:05.250Z  replaced    5      5s   300ms   -      -      5
 `)
 }
 
 func TestHistoryShowsServicesThatChange(t *testing.T) {
 	clitest.CheckText(t, func(w io.Writer) error { return printHistory(w, past[3:5], true) }, `
-AT (UTC)                 EVENT       EPOCH  TTL  SILENT  LATE  JUDGE  REVISION  SERVICE
-2026-11-22 10:00:05.250  replaced    5      5s   300ms   -     -      5         web
-2026-11-22 10:00:04.250  registered  4      5s   -       -     -      4         -
+AT (UTC)                  EVENT       EPOCH  TTL  SILENT  LATE  JUDGE  REVISION  SERVICE
+2026-11-22 10:00:05.250Z  replaced    5      5s   300ms   -     -      5         web
+2026-11-22 10:00:04.250Z  registered  4      5s   -       -     -      4         -
 `)
 	clitest.CheckText(t, func(w io.Writer) error { return printHistory(w, nil, true) }, `
 AT (UTC)  EVENT  EPOCH  TTL  SILENT  LATE  JUDGE  REVISION

@@ -166,7 +166,7 @@ func lockPrinter(name string, lock *wire.Lock) func(w io.Writer, wide bool) erro
 			for i := range leases {
 				l := &leases[i]
 				t.AddRow(l.ID, state, strconv.FormatUint(l.Epoch, 10), wire.FormatAddress(l.Address, l.Port), render.Milliseconds(l.TTLMS),
-					l.GrantedAt.Time().Format(render.TimeLayout), joinMeta(l.Meta))
+					render.MillisecondCell(l.GrantedAt), joinMeta(l.Meta))
 			}
 		}
 		add(lock.Holders, "holding")

@@ -18,10 +18,10 @@ func TestLocksSayWhatTheyLeaveOut(t *testing.T) {
 	one, _ := rollcall.Run(t, exit.Done, "locks", "pool", "-o", "wide")
 	clitest.CheckLines(t, []string{list + one}, `LOCK  WAITING  BLOCKED  HOLDERS
 pool  3        1        a,b,c and 2 more
-ID  STATE             EPOCH  ADDRESS  TTL  QUEUED (UTC)             META
-a   holding           2      h:80     10s  2026-11-22 10:00:00.000  a=2,z=1
-x   blocked for 2.5s  1      -        -    -                        -
-w   waiting           3      -        1m   2026-11-22 10:00:01.000  -
+ID  STATE             EPOCH  ADDRESS  TTL  QUEUED (UTC)              META
+a   holding           2      h:80     10s  2026-11-22 10:00:00.000Z  a=2,z=1
+x   blocked for 2.5s  1      -        -    -                         -
+w   waiting           3      -        1m   2026-11-22 10:00:01.000Z  -
 and 2 more waiters
 `)
 }

@@ -51,8 +51,8 @@ web-1  web      -        alive  17   2.8s ago  7.2s        -
 `)
 	events := []wire.Event{{Revision: epoch + 1, Type: "registered", Service: "web", Epoch: epoch, At: grantedAt, Lease: &wire.Lease{TTLMS: 10_000}}}
 	clitest.CheckText(t, func(w io.Writer) error { return printHistory(w, events, false) }, `
-AT (UTC)                 EVENT       TTL  SILENT  LATE  JUDGE
-2026-11-22 10:00:00.250  registered  10s  -       -     -
+AT (UTC)                  EVENT       TTL  SILENT  LATE  JUDGE
+2026-11-22 10:00:00.250Z  registered  10s  -       -     -
 `)
 	leases[0].GrantedAt = grantedAt
 	clitest.CheckText(t, func(w io.Writer) error { printExplanation(w, &leases[0], nil, wire.HistoryPage{}, false); return nil }, `

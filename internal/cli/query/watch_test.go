@@ -19,7 +19,6 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
-	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
 
@@ -144,20 +143,6 @@ func TestAliveAtRequestsThePast(t *testing.T) {
 	clitest.CheckLines(t, f.RequestLines(),
 		"GET /v1/alive at=2026-11-22T10%3A00%3A00Z&limit=1000&service=web",
 		"GET /v1/alive at_revision=7&flapping=false&limit=1000")
-}
-
-func TestParsePastTime(t *testing.T) {
-	now := time.Date(2026, 11, 22, 10, 0, 0, 0, time.UTC)
-	for text, want := range map[string]time.Time{"10m": now.Add(-10 * time.Minute), "2026-11-22T09:00:00.5Z": now.Add(-59*time.Minute - 59500*time.Millisecond)} {
-		if got, err := flagparse.PastTime("at", text, now); err != nil || !got.Equal(want) {
-			t.Errorf("%s: got %v, %v", text, got, err)
-		}
-	}
-	for _, text := range []string{"yesterday", "-10m", "2026-11-22"} {
-		if _, err := flagparse.PastTime("at", text, now); err == nil {
-			t.Errorf("%s was understood", text)
-		}
-	}
 }
 
 func TestDescribeEvent(t *testing.T) {

@@ -18,13 +18,17 @@ func Milliseconds(ms int64) string { return words.Milliseconds(ms) }
 // Duration formats a duration without zeros at the end: 24h, not 24h0m0s.
 func Duration(d time.Duration) string { return words.Duration(d) }
 
-// TimeLayout is the format of times in tables and sentences. They are in UTC.
-const TimeLayout = "2006-01-02 15:04:05.000"
+// Every printed time has its zone, because a time that is typed without one is local.
+const timeLayout = "2006-01-02 15:04:05.000"
 
 // Time formats a time with its zone, which is UTC.
-func Time(t wire.Time) string {
-	return t.Time().Format(TimeLayout) + " " + time.UTC.String()
-}
+func Time(t wire.Time) string { return t.Time().Format(timeLayout) + " UTC" }
+
+// MillisecondCell formats a time for a column whose heading says UTC.
+func MillisecondCell(t wire.Time) string { return t.Time().Format(timeLayout) + "Z" }
+
+// SecondCell is MillisecondCell without the milliseconds.
+func SecondCell(t wire.Time) string { return t.Time().Format(time.DateTime) + "Z" }
 
 // Times returns "once", "2 times" and so on.
 func Times(n uint64) string {
