@@ -86,7 +86,7 @@ func TestCandidateZones(t *testing.T) {
 	winter := `312h; ` + london + `744h; ` + london + `744h; ` + london + `672h; ` + london // until 1 March
 
 	playJobScripts(t, map[string]string{
-		"the zone that is due now":   berlin + `in Europe/Berlin; 24h5m; pages due at 2026-11-19 13:00:00 CET`,
+		"the zone that is due now":   berlin + `in Europe/Berlin; 24h5m; pages due at 2026-11-19 13:00:00 +0100 CET`,
 		"a first run by hand":        `2h; ` + berlin + `22h; ` + berlin + `in Europe/Berlin; 24h5m; pages missed`,
 		"a later run by hand":        berlin + `5h; ` + berlin + `in Europe/Berlin; 19h5m; pages missed`,
 		"a retry at another's time":  berlin + `1h; ` + berlin + `in Europe/Berlin; 23h; ` + berlin + `24h5m; pages missed`,
@@ -97,10 +97,10 @@ func TestCandidateZones(t *testing.T) {
 		"an explicit zone wins":      `ok cron=0_13_*_*_* grace=5m tz=UTC zones=Europe/Berlin; 65m; pages due at 2026-11-18 13:00:00 UTC`,
 		"a declaration is in UTC":    `declare cron=0_13_*_*_* grace=5m; ok zones=Europe/Berlin; 65m; pages due at 2026-11-18 13:00:00 UTC`,
 		"an hourly job":              strings.Repeat(`ok cron=@hourly grace=5m zones=Asia/Kolkata|Europe/Berlin|UTC; 1h; `, 3) + `5m; pages missed`,
-		"a rule, and no zone":        `ok cron=0_13_*_*_* grace=5m zones=Mars|CET-1CEST,M3.5.0,M10.5.0/3|UTC; 24h5m; pages due at 2026-11-19 13:00:00 CET`,
+		"a rule, and no zone":        `ok cron=0_13_*_*_* grace=5m zones=Mars|CET-1CEST,M3.5.0,M10.5.0/3|UTC; 24h5m; pages due at 2026-11-19 13:00:00 +0100 CET`,
 
 		"summer time shows UTC":    london + winter + `744h; ` + london + `in UTC; 720h; ` + london,
-		"summer time shows London": london + winter + `743h; ` + london + `in Europe/London; 720h5m; pages due at 2027-05-01 12:00:00 BST`,
+		"summer time shows London": london + winter + `743h; ` + london + `in Europe/London; 720h5m; pages due at 2027-05-01 12:00:00 +0100 BST`,
 
 		"once takes one run a day":     `wins id=a at=12h` + once + `; ok id=a; 1h; loses id=b at=13h` + once + `; 23h; wins id=c at=36h` + once,
 		"a retry at another's time is": `wins id=a at=12h` + once + `; fail id=a; says failed; 59m50s; wins id=b retry at=13h` + once,

@@ -93,6 +93,7 @@ func (j *Job) takeTiming(r *Report, known *run, maxTTL time.Duration) error {
 	}
 
 	j.Keyed, j.Heard = j.Keyed || r.Keyed && !j.Heard, true
+	j.NamesTTL = j.NamesTTL || r.Ping.TTL != 0
 	j.retime(j.Declared, own)
 	return nil
 }
