@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/hostname"
+	"github.com/rollcall/rollcall/internal/lib/localzone"
 	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
@@ -239,8 +240,7 @@ type PingOptions struct {
 	Reason string
 
 	Schedule    string        // cron expression, in place of TTL
-	TZ          string        // such as Europe/Berlin; default UTC
-	Zones       []string      // without TZ, the zones that Schedule may have; the times of the runs decide
+	TZ          string        // such as Europe/Berlin; default this machine's or UTC, whichever the runs follow
 	Grace       time.Duration // how late a run may be; default wire.DefaultJobGrace
 	MaxDuration time.Duration // of a run; default Grace
 
@@ -289,8 +289,8 @@ func (o *PingOptions) values() url.Values {
 	setParam(v, "address", o.Address)
 	setParam(v, "port", o.Port)
 	setParam(v, "failed", o.Failed)
-	for _, zone := range o.Zones {
-		v.Add("zone", zone)
+	if o.Schedule != "" && o.TZ == "" {
+		v["zone"] = localzone.Candidates()
 	}
 	if o.Reason != "" {
 		v.Set("reason", publicReason(o.Reason))

@@ -18,7 +18,6 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/cli/supervise"
-	"github.com/rollcall/rollcall/internal/lib/localzone"
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
@@ -99,9 +98,6 @@ func (c *pingCommand) run(cmd *cobra.Command, args []string) (err error) {
 	}
 	if (c.once || c.heartbeat) && !cmd.Flags().Changed("wait") {
 		c.wait = longWait
-	}
-	if c.ping.Schedule != "" && c.ping.TZ == "" {
-		c.ping.Zones = localzone.Candidates()
 	}
 	switch {
 	case len(job) > 0:

@@ -87,7 +87,7 @@ func (c *pingCommand) dropTiming() bool {
 	p := &c.ping
 	had := p.Schedule != "" || p.TZ != "" || p.Grace != 0 || p.MaxDuration != 0 || p.AwaitRetry
 
-	p.Schedule, p.TZ, p.Zones = "", "", nil
+	p.Schedule, p.TZ = "", ""
 	p.Grace, p.MaxDuration = 0, 0
 	p.AwaitRetry = false
 	return had

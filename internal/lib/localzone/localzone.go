@@ -23,7 +23,7 @@ func Candidates() []string { return candidates("/etc", time.Now()) }
 
 // candidates takes the directory /etc, and the time in the zone of this process.
 func candidates(etc string, now time.Time) []string {
-	all := []string{ofVariable("CRON_TZ"), ofSystem(etc, now), ofVariable("TZ"), "UTC"}
+	all := []string{ofVariable("CRON_TZ"), ofVariable("TZ"), ofSystem(etc, now), "UTC"}
 
 	var zones []string
 	for _, zone := range all {
