@@ -4,7 +4,7 @@ import uuid
 from types import SimpleNamespace
 
 import pytest
-from harness import Proxy, command, fetch, run_node
+from harness import TIMEOUT, Proxy, command, fetch, run_node
 
 import rollcall
 
@@ -46,6 +46,12 @@ def api(node, monkeypatch):
         return fetch(node, method, f"/v1/{path}?ns={namespace}&{query}", body and json.dumps(body))[1]
 
     return request
+
+
+@pytest.fixture(autouse=True)
+def recorded_starts(monkeypatch):
+    """Let a job's block find its start recorded, also on a busy machine."""
+    monkeypatch.setattr(rollcall._runs, "START_WAIT", TIMEOUT)
 
 
 @pytest.fixture

@@ -183,7 +183,7 @@ def test_setting_turns_all_hooks_off(monkeypatch):
         import multiprocessing, types
         def check():
             signal.signal = sys.modules["_signal"].signal = signal.set_wakeup_fd = None
-            with client.register(service="a"), client.lock("a", min_hold=0.05):
+            with client.register(service="a"), client.lock("a", min_hold=0.05), client.job("j"):
                 print(type(sys.exit) is type(os._exit) is types.BuiltinFunctionType)
             print(sys.version_info < (3, 12) or not any(map(sys.monitoring.get_tool, range(6))))
             try:

@@ -13,11 +13,15 @@ ONCE = {"schedule": "@yearly", "once": True}
 
 @pytest.fixture
 def fast(monkeypatch):
-    monkeypatch.setattr(rollcall._calls, "HEARTBEAT_EVERY", 0.05)
+    monkeypatch.setattr(rollcall._runs, "HEARTBEAT_EVERY", 0.05)
+
+
+def reports(proxy):
+    return [json.loads(body) for body in proxy.bodies if body]
 
 
 def heartbeats(proxy):
-    return [json.loads(body) for body in proxy.bodies if b"heartbeat" in body and b"start" not in body]
+    return [report for report in reports(proxy) if report.keys() & {"alive", "heartbeat"} and "start" not in report]
 
 
 def await_no_heartbeat_task():
@@ -30,20 +34,40 @@ def fail(job, error=ZeroDivisionError):
         raise error
 
 
-def test_first_heartbeat_comes_at_once_and_only_on_request(proxy, proxied, api, monkeypatch):
-    monkeypatch.setattr(rollcall._calls, "HEARTBEAT_EVERY", 1000)
-    with proxied.job("plain"):
-        pass
-    with proxied.job("a", heartbeat=True, **ONCE):
-        eventually(lambda: heartbeats(proxy))
+@pytest.mark.parametrize("options", [{}, ONCE])
+@pytest.mark.parametrize(("heartbeat", "member"), [(False, "alive"), (True, "heartbeat")])
+def test_start_is_the_first_heartbeat(proxy, proxied, api, monkeypatch, options, heartbeat, member):
+    monkeypatch.setattr(rollcall._runs, "HEARTBEAT_EVERY", 1000)
+    with proxied.job("a", heartbeat=heartbeat, **options):
+        assert api("jobs/a")["state"] == "running"
     await_no_heartbeat_task()
-    assert [b"heartbeat" in body for body in proxy.bodies if b"start" in body] == [False, True]
-    [run], [beat] = api("jobs/a")["runs"], heartbeats(proxy)
-    assert (run["id"], run["result"]) == (beat["id"], "ok")
+
+    start, end = reports(proxy)[0], reports(proxy)[-1]
+    assert start.keys() & {"start", "alive", "heartbeat"} == {"start", member} and not heartbeats(proxy)
+    assert start["fired_at"] == end["fired_at"]
+    assert [(run["id"], run["result"]) for run in api("jobs/a")["runs"]] == [(start["id"], "ok")]
+
+
+def test_frozen_cluster_does_not_delay_the_work(proxy, api, monkeypatch):
+    monkeypatch.setattr(rollcall._runs, "START_WAIT", 0.05)
+    monkeypatch.setattr(rollcall._runs, "HEARTBEAT_EVERY", 1000)
+    proxy.faults[""] = Exchange.hang
+
+    with rollcall.Client(proxy.address, timeout=1000) as client, client.job("a"):
+        proxy.faults.clear()
+        eventually(lambda: api("jobs/a").get("state") == "running")
+    assert [run["result"] for run in api("jobs/a")["runs"]] == ["ok"]
+
+
+def test_function_keeps_its_result_without_the_cluster(proxy):
+    proxy.faults[""] = Exchange.drop
+    with rollcall.Client(proxy.address, timeout=0.02) as client:
+        assert client.job("a")(lambda: 42)() == 42
+        fail(client.job("a"))
 
 
 def test_heartbeats_continue_while_the_event_loop_is_blocked(proxy, proxied, fast, caplog):
-    @proxied.job("a", heartbeat=True)
+    @proxied.job("a")
     async def work():
         eventually(lambda: len(heartbeats(proxy)) >= 3)
 
@@ -79,21 +103,24 @@ def test_interrupted_run_does_not_wait_for_the_cluster(proxy, error, caplog):
     assert "the end of job a is not recorded" in caplog.text
 
 
-def test_close_ends_heartbeats_and_the_wait_for_a_result(proxy, proxied, caplog):
+def test_close_ends_heartbeats_and_the_wait_for_a_result(proxy, proxied, api, caplog):
     with proxied.job("a", heartbeat=True):
         with proxied.job("b", heartbeat=True):
             proxy.faults[""] = Exchange.drop
             threading.Timer(0.1, proxied.close).start()
         await_no_heartbeat_task()
+        proxy.faults.clear()
+
     assert "the end of job b is not recorded: the client is closed" in caplog.text
+    assert api("jobs/a")["state"] == "ok"
 
 
 def test_forked_child_sends_no_heartbeat_and_no_result(proxy, monkeypatch, api):
     monkeypatch.setenv("ROLLCALL_ADDR", proxy.address)
     python("""
         import socket, time
-        rollcall._calls.HEARTBEAT_EVERY = 0.05
-        rollcall._calls.log.disabled = True
+        rollcall._runs.HEARTBEAT_EVERY = 0.05
+        rollcall._runs.log.disabled = True
         with client.job("a", heartbeat=True):
             if os.fork() == 0:
                 socket.gethostname = lambda: "child"
@@ -105,32 +132,33 @@ def test_forked_child_sends_no_heartbeat_and_no_result(proxy, monkeypatch, api):
     assert heartbeats(proxy) and not any(b"child" in body for body in proxy.bodies)
 
 
-@pytest.mark.parametrize("heartbeat", [False, True])
-def test_invalid_option_ends_the_heartbeats_after_an_outage(proxy, fast, caplog, heartbeat):
+def test_invalid_option_ends_the_heartbeats_after_an_outage(proxy, fast, caplog):
     proxy.faults[""] = Exchange.drop
-    with rollcall.Client(proxy.address, timeout=0.02) as client, client.job("a", schedule="x", heartbeat=heartbeat):
-        eventually(lambda: any(b"duration_ms" in body for body in proxy.bodies))
+    with rollcall.Client(proxy.address, timeout=0.02) as client, client.job("a", schedule="x"):
+        eventually(lambda: heartbeats(proxy))
         proxy.faults.clear()
         await_no_heartbeat_task()
-    assert caplog.text.count("without heartbeats") == int(heartbeat)
+    assert caplog.text.count("without heartbeats") == 1
 
 
-def test_short_run_sends_no_sign_of_life(proxy, proxied, monkeypatch):
-    monkeypatch.setattr(rollcall._calls, "HEARTBEAT_EVERY", 1000)
-    with proxied.job("a"):
-        pass
-    await_no_heartbeat_task()
-    assert not any(b"alive" in body for body in proxy.bodies)
+def test_invalid_option_hides_no_failure_after_an_outage(proxy, proxied, api, monkeypatch):
+    monkeypatch.setattr(rollcall._runs, "START_WAIT", 0.05)
+    proxy.faults[""] = Exchange.drop
+    with pytest.raises(rollcall.Failure), proxied.job("a", schedule="x", service="cron"):
+        proxy.faults.clear()
+        raise rollcall.Failure("disk full")
+
+    assert api("leases/a")["certificate"]["reason"] == "disk full"
 
 
-def test_no_success_clears_a_stuck_run(proxy, proxied, client, api, fast):
+def test_no_success_clears_a_stuck_run(proxied, client, api, fast):
     with proxied.job("a", max_duration=1):
         with client.job("a"):
             pass
         eventually(lambda: api("jobs/a")["state"] == "hung")
         client.ping("a")
         assert api("jobs/a")["state"] == "hung"
-    assert api("jobs/a")["state"] == "ok" and not heartbeats(proxy)
+    assert api("jobs/a")["state"] == "ok"
 
 
 def test_failed_run_is_repeated_only_with_retry_failed(client, api):
@@ -142,6 +170,15 @@ def test_failed_run_is_repeated_only_with_retry_failed(client, api):
     assert [run["result"] for run in api("jobs/a")["runs"]] == ["ok", "failed"]
     with pytest.raises(ValueError, match="once"):
         client.job("a", retry_failed=True)
+
+
+def test_stopped_run_is_repeated_only_with_retry_failed(client, api):
+    fail(client.job("a", **ONCE), KeyboardInterrupt)
+    with pytest.raises(rollcall.LockedError, match=r"was stopped.*retry_failed"), client.job("a", **ONCE):
+        pass
+    with client.job("a", retry_failed=True, **ONCE):
+        pass
+    assert [run["result"] for run in api("jobs/a")["runs"]] == ["ok", "stopped"]
 
 
 def test_hung_run_is_not_repeated(client, api):

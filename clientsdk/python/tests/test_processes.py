@@ -78,7 +78,7 @@ def test_ctrl_c_that_does_not_wake_the_main_thread_leaves_the_queue(client):
         "client.lock('a')",
         "client.request('GET', '/v1/watch', query=poll)",
         "asyncio.new_event_loop().run_until_complete(rollcall.aio.Client().request('GET', '/v1/watch', query=poll))",
-        "report._use(), report._begin(started)",
+        "client.job('j', ttl=100).__enter__()",
     ],
     ids=["lock", "request", "aio", "job"],
 )
@@ -87,8 +87,7 @@ def test_ctrl_c_while_a_call_is_handed_over_cancels_it(client, call, queued):
         assert python(f"""
             import asyncio, time
             poll = dict(prefix="none", after=client.request("GET", "/v1/watch")["next"], wait_ms=60_000)
-            (report := client.job("j", ttl=100))._used = {"report" not in call}
-            engine, started = rollcall._engine.engine(), rollcall._calls.Run("r", rollcall._engine.now(), 0)
+            engine = rollcall._engine.engine()
             def interrupted(*args, **kwargs):
                 del engine.loop.call_soon_threadsafe
                 if {queued}:
@@ -101,8 +100,8 @@ def test_ctrl_c_while_a_call_is_handed_over_cancels_it(client, call, queued):
                 client.alive()
                 while engine._tasks:
                     time.sleep(0.01)
-                print(len(client.alive()))
-        """) == ["1"]
+                print(sum(lease.id != "j" for lease in client.alive()), len(rollcall._runs._unfinished))
+        """) == ["1 0"]
 
 
 def test_exit_leaves_leases_but_releases_no_lock(api):

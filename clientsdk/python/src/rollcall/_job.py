@@ -1,14 +1,15 @@
 """What `job` returns, in both interfaces."""
 
+import contextlib
 import functools
 import inspect
-import os
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, TypeVar, cast
 
-from ._calls import Job, Run
-from ._engine import Coro, Submission, run, run_async
+from . import _sigterm
+from ._engine import Submission, run, run_async
+from ._runs import Job, Run, outcome_of
 
 F = TypeVar("F", bound=Callable[..., object])
 
@@ -23,37 +24,44 @@ class JobReport:
         if not self._used:
             warnings.warn("job() reports nothing without a with block or a function", RuntimeWarning, stacklevel=2)
 
-    def _use(self) -> Job:
+    @contextlib.contextmanager
+    def _starting(self) -> Iterator[Run]:
         if self._used:
             raise RuntimeError("job() serves one with block: ask the client for another")
         self._used = True
-        return self._job
 
-    def _begin(self, started: Run) -> None:
-        """The caller's thread starts and stops the heartbeats, so that a cancelled report cannot leave them behind."""
-        self._run, self._heartbeats = started, Submission(self._job.send_heartbeats(started))
+        self._run, self._handling = Run(self._job), contextlib.ExitStack()
         try:
-            self._heartbeats.start()
-        except BaseException:  # after Ctrl-C, no block follows whose end would stop them
-            self._heartbeats.cancel()
+            self._handling.enter_context(_sigterm.handled(True, long_work=True))
+            yield self._run
+        except BaseException as error:
+            with self._handling:
+                if self._note_end(error):  # no block follows, but the start may be recorded
+                    Submission(self._run.finish()).start()
             raise
 
-    def _end(self, raised: BaseException | None) -> Coro[None]:
-        if self._run.pid == os.getpid():
-            self._heartbeats.cancel()
-        return self._job.finish(self._run, raised)
-
     def __enter__(self) -> None:
-        self._begin(run(self._use().start(), owners=(self._job.cluster,)))
+        with self._starting() as starting:
+            run(starting.start(), owners=(self._job.cluster,))
 
     def __exit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
-        run(self._end(raised), owners=(self._job.cluster,))
+        with self._handling:
+            if self._note_end(raised):
+                run(self._run.finish(), owners=(self._job.cluster,))
 
     async def __aenter__(self) -> None:
-        self._begin(await run_async(self._use().start(), owners=(self._job.cluster,)))
+        with self._starting() as starting:
+            await run_async(starting.start(), owners=(self._job.cluster,))
 
     async def __aexit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
-        await run_async(self._end(raised), owners=(self._job.cluster,))
+        with self._handling:
+            if self._note_end(raised):
+                await run_async(self._run.finish(), owners=(self._job.cluster,))
+
+    def _note_end(self, raised: BaseException | None) -> bool:
+        """Give the run its outcome, and report whether that is left to send."""
+        self._run.outcome = outcome_of(raised)
+        return self._run.is_unfinished()
 
     def __call__(self, function: F) -> F:
         self._used = True

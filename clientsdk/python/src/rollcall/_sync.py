@@ -5,7 +5,7 @@ import threading
 from collections.abc import Callable
 from typing import Any, Concatenate, TypeVar
 
-from . import _calls, _raw, _sigterm
+from . import _calls, _raw, _runs, _sigterm
 from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, BaseView, P, documented, method, owners_of
 from ._caller import Caller
 from ._cleanup import cleanup, or_crash
@@ -158,7 +158,7 @@ class Client(BaseClient):
     lock = method(Contender, Lock._start)
     watch = method(Watch, _events)
     view = method(Follower, View)
-    job = method(_calls.Job, JobReport)
+    job = method(_runs.Job, JobReport)
     alive = _blocking(_calls.alive)
     online = _blocking(_calls.online)
     holders = _blocking(_calls.holders)

@@ -8,7 +8,7 @@ import warnings
 from collections.abc import Awaitable, Callable, Generator
 from typing import Any, Concatenate, Generic, TypeVar
 
-from . import _calls, _raw, _sigterm
+from . import _calls, _raw, _runs, _sigterm
 from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, BaseView, P, documented, method, owners_of
 from ._caller import Caller
 from ._cleanup import cleanup, or_crash
@@ -230,7 +230,7 @@ class Client(BaseClient):
     lock = method(Contender, Lock._start)
     watch = method(Watch, _events)
     view = method(Follower, View)
-    job = method(_calls.Job, JobReport)
+    job = method(_runs.Job, JobReport)
     alive = _awaiting(_calls.alive)
     online = _awaiting(_calls.online)
     holders = _awaiting(_calls.holders)

@@ -1,0 +1,139 @@
+"""A run that was asked to stop is no failure."""
+
+import asyncio
+import contextlib
+import signal
+import threading
+
+import pytest
+from harness import Exchange, eventually, python
+
+PRELUDE = """
+import asyncio, ctypes, time
+rollcall._runs.START_WAIT = 30
+signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell ignores it in background jobs
+
+def work_until(number):
+    with client.job("a"):
+        os.kill(os.getpid(), number)
+        time.sleep(100)
+
+def work_in_daemon():
+    started = threading.Event()
+    threading.Thread(target=client.job("a")(lambda: started.set() or time.sleep(100)), daemon=True).start()
+    started.wait()
+"""
+EXITS = "signal.signal(signal.{0}, lambda number, frame: sys.exit({1}))\nwork_until(signal.{0})"
+IN_C_CODE = """
+with client.job("a"):
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])  # so that it does not interrupt the call
+    ctypes.CDLL(None).system(f"kill {os.getpid()}; exec >&- 2>&-; while kill -0 $PPID; do sleep 0.1; done".encode())
+"""
+IN_TASK = """
+@client.job("a")
+async def work():
+    os.kill(os.getpid(), signal.{})
+    await asyncio.sleep(100)
+asyncio.run(work())
+"""
+ENDINGS = {  # the program, its status, and the result of its run
+    "Ctrl-C": ("work_until(signal.SIGINT)", -signal.SIGINT, "stopped"),
+    "Ctrl-C in a task": (IN_TASK.format("SIGINT"), -signal.SIGINT, "stopped"),
+    "SIGTERM": ("work_until(signal.SIGTERM)", -signal.SIGTERM, "stopped"),
+    "SIGTERM in a task": (IN_TASK.format("SIGTERM"), -signal.SIGTERM, "stopped"),
+    "SIGTERM in C code": (IN_C_CODE, -signal.SIGTERM, "stopped"),
+    "handler exits with 0": (EXITS.format("SIGTERM", 0), 0, "stopped"),
+    "handler exits with 1": (EXITS.format("SIGTERM", 1), 1, "stopped"),
+    "alarm exits with 1": (EXITS.format("SIGALRM", 1), 1, "failed"),
+    "work exits with 0": ("with client.job('a'): sys.exit()", 0, "ok"),
+    "exit beside a daemon": ("work_in_daemon()", 0, "stopped"),
+    "crash beside a daemon": ("work_in_daemon(); 1 / 0", 1, "failed"),
+}
+
+
+def results(api):
+    return [run["result"] for run in api("jobs/a").get("runs", [])]
+
+
+@pytest.mark.parametrize("ending", ENDINGS)
+def test_end_of_the_process(api, ending):
+    source, status, want = ENDINGS[ending]
+    python(PRELUDE + source, status)
+
+    assert results(api) == [want]
+    assert (api("jobs/a")["state"] == "failed") == (want == "failed")
+
+
+def test_block_leaves_no_handler_behind():
+    assert python("""
+        import time
+        with client.job("a"), client.job("b"):
+            if os.fork() == 0:
+                os.kill(os.getpid(), signal.SIGTERM)
+            print(os.waitstatus_to_exitcode(os.wait()[1]))
+        while threading.active_count() > 2:
+            time.sleep(0.01)
+        print(signal.getsignal(signal.SIGTERM) is signal.SIG_DFL, signal.set_wakeup_fd(-1))
+    """) == [str(-signal.SIGTERM), "True -1"]
+
+
+def test_lease_of_a_child_keeps_its_handler_after_the_block(api):
+    python("""
+        import multiprocessing, time
+        def child():
+            with client.job("a"):
+                client.register("b")
+            os.kill(os.getpid(), signal.SIGTERM)
+            time.sleep(100)
+        multiprocessing.get_context("fork").Process(target=child).start()
+    """)
+    assert (results(api), api("leases/b")["certificate"]["cause"]) == (["ok"], "left")
+
+
+@pytest.mark.parametrize(("during", "want"), [("start", "stopped"), ("work", "stopped"), ("end", "ok")])
+def test_cancelled_task(proxy, proxied, api, during, want):
+    reached = threading.Event()
+
+    def lose_response(exchange):
+        exchange.forward()
+        reached.set()
+        exchange.hang()
+
+    def lose_request(exchange):
+        reached.set()
+        exchange.hang()
+
+    @proxied.job("a")
+    async def work():
+        if during == "end":
+            proxy.once("runs", lose_request)
+        else:
+            reached.set()
+            await asyncio.sleep(100)
+
+    async def main():
+        task = asyncio.create_task(work())
+        await asyncio.to_thread(reached.wait)
+        task.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await task
+
+    if during == "start":
+        proxy.once("runs", lose_response)
+    asyncio.run(main())
+    eventually(lambda: results(api) == [want])
+
+
+def test_sigterm_during_the_report_keeps_the_failure(proxy, api, monkeypatch):
+    monkeypatch.setenv("ROLLCALL_ADDR", proxy.address)
+    proxy.once("failed=true", Exchange.hang)
+    python(
+        """
+        send = rollcall._runs.Run._report_end
+        rollcall._runs.Run._report_end = lambda *args: os.kill(os.getpid(), signal.SIGTERM) or send(*args)
+        with client.job("a"):
+            1 / 0
+        """,
+        -signal.SIGTERM,
+    )
+    assert results(api) == ["failed"]
