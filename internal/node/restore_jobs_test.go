@@ -71,8 +71,8 @@ func TestRestoreReportsOnlyTheRunsThatAreMissedAfterIt(t *testing.T) {
 				}
 
 				p.expect(30*time.Second, "rollcall critical: job plain is late")
-				p.expect(time.Minute, "job timed is late")
-				p.expect(90*time.Second, "job backup is late")
+				p.expect(time.Minute, "rollcall critical: job timed is late")
+				p.expect(90*time.Second, "rollcall critical: job backup is late")
 				c.awaitSameRevision()
 			})
 		})
