@@ -205,7 +205,11 @@ func (s *Store) runProbes(ctx context.Context, m *monitor, c catalog.Check) {
 		if ctx.Err() == nil { // otherwise the check was replaced, which happens under the lock
 			s.probes++
 			s.noteResult(m, result.Status, certificate)
-			if status := m.streak.Add(c.Probe, result.Status); status != "" {
+			status := m.streak.Add(c.Probe, result.Status)
+			if result.Status == catalog.Critical && m.check.Status == catalog.Critical && status != "" {
+				status = catalog.Critical // FailuresBeforeWarning must not turn a failure into a recovery
+			}
+			if status != "" {
 				now := m.check
 				now.Status, now.Output = status, result.Output
 				s.setCheck(m, now)

@@ -170,6 +170,21 @@ func TestProbesFollowTheTarget(t *testing.T) {
 	})
 }
 
+func TestAFailedProbeNeverImprovesACheck(t *testing.T) {
+	inBubble(t, "", func(b *bench) {
+		c := httpCheck("c", "80")
+		c.Probe.SuccessBeforePassing, c.Probe.FailuresBeforeWarning, c.Probe.FailuresBeforeCritical = 5, 1, 9
+		b.setTarget("80", "503")
+		b.must(b.register("a", c))
+
+		for _, status := range []string{"503", "200", "503"} {
+			b.setTarget("80", status)
+			sleep(2 * c.Interval)
+			b.expect("c", "critical")
+		}
+	})
+}
+
 func TestResultOfReplacedProbeIsDropped(t *testing.T) {
 	inBubble(t, "", func(b *bench) {
 		c := httpCheck("c", "80")
