@@ -187,6 +187,10 @@ func (c *Config) bootID() string {
 	if c.KeepListed {
 		return ""
 	}
+	return readBootID()
+}
+
+func readBootID() string {
 	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // Linux only
 	return string(id)
 }

@@ -25,7 +25,7 @@ func (a *Agent) openDocker(ctx context.Context) (err error) {
 	refused := with.NewGauge(prometheus.GaugeOpts{Name: metricPrefix + "docker_refused", Help: "Containers that the agent cannot register."})
 	connected.Set(1)
 	a.docker, err = docker.New(docker.Config{
-		Options: a.cfg.Docker, Node: a.cfg.Node, Store: a.store, Flush: a.link.Flush, Logger: a.cfg.Logger,
+		Options: a.cfg.Docker, Node: a.cfg.Node, Boot: readBootID(), Store: a.store, Flush: a.link.Flush, Logger: a.cfg.Logger,
 		Address: func() string { return *a.address.Load() },
 		Report: func(s docker.Status) {
 			connected.Set(oneIf(!s.Down))

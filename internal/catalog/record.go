@@ -83,7 +83,8 @@ type Record struct {
 // Container is what a restarted agent needs to tell how a run of a container has ended.
 type Container struct {
 	ID         string
-	Started    int64 // in Unix nanoseconds; it identifies the run
+	Started    int64  // in Unix nanoseconds; it identifies the run
+	Boot       string `json:",omitempty"` // identifies the boot of the machine in which the agent saw it run
 	StopSignal int
 	AutoRemove bool  `json:",omitempty"`
 	StoppingAt int64 `json:",omitempty"` // when it got its StopSignal, or 0

@@ -126,10 +126,24 @@ func (w *Watcher) hasEvent(ctx context.Context, r *run, action string, since, un
 
 // explainUnseen returns what the state of a container says about a run whose last events are lost. It cannot
 // tell a success from a stop.
-func explainUnseen(r *run, c *container) verdict {
-	code := c.State.ExitCode
-	stopped := r.Started == 0 || r.StoppingAt != 0 || code == 0 || code == exitBySignal+r.StopSignal
-	return exit{code: code, oom: c.State.OOMKilled, stopped: stopped}.judge()
+//
+// The engine loses its events when it shuts down, and so those of the stops that this causes. It sends each container
+// its stop signal, and SIGKILL after the timeout. With live-restore it stops none, and after a reboot gives them the
+// exit code 255.
+func (w *Watcher) explainUnseen(r *run, c *container) verdict {
+	x := exit{code: c.State.ExitCode, oom: c.State.OOMKilled}
+
+	switch {
+	case r.Started == 0 || r.StoppingAt != 0:
+		x.stopped = true
+	case x.code == 0 || x.code == exitBySignal+r.StopSignal:
+		x.stopped = true
+	case x.code == exitBySignal+sigKill:
+		x.stopped = !x.oom
+	case r.Boot != "" && r.Boot != w.cfg.Boot: // a program may answer its stop signal with any code
+		x.stopped = true
+	}
+	return x.judge()
 }
 
 // lastStartsOf returns the time of the last start event, by the name of the container.

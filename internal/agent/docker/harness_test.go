@@ -29,6 +29,7 @@ type bench struct {
 	t       *testing.T
 	options Options
 	dir     string
+	boots   int // of the machine
 	store   *state.Store
 	stop    func()
 
@@ -79,7 +80,7 @@ func (b *bench) startAgent() error {
 	store, err := state.Open(state.Config{Dir: b.dir, Node: "n1", Address: "192.0.2.1"})
 	b.must(err)
 	w, err := New(Config{
-		Options: b.options, Node: "n1", Store: store, Flush: b.flush, Logger: slog.New(slog.NewTextHandler(&b.log, nil)),
+		Options: b.options, Node: "n1", Boot: strconv.Itoa(b.boots), Store: store, Flush: b.flush, Logger: slog.New(slog.NewTextHandler(&b.log, nil)),
 		Address: func() string { return "192.0.2.1" }, Report: func(s Status) { b.locked(func() { b.status = s }) },
 	})
 	b.must(err)

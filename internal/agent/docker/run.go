@@ -96,7 +96,7 @@ func (w *Watcher) endUnseen(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	w.end(r, strings.TrimPrefix(c.Name, "/"), c.Config.Labels, explainUnseen(r, &c))
+	w.end(r, strings.TrimPrefix(c.Name, "/"), c.Config.Labels, w.explainUnseen(r, &c))
 	return nil
 }
 
@@ -185,7 +185,7 @@ func (w *Watcher) refresh(ctx context.Context, r *run, at int64) error {
 	if r.startBy = started + int64(c.Config.Healthcheck.StartPeriod); r.Started != started {
 		r.Starting = r.startBy > max(started, w.engine.now())
 	}
-	r.Started = started
+	r.Started, r.Boot = started, w.cfg.Boot
 	host := c
 	if id, shared := strings.CutPrefix(c.HostConfig.NetworkMode, "container:"); shared {
 		if host, err = w.engine.inspect(ctx, id); err != nil {

@@ -41,6 +41,7 @@ type Options struct {
 type Config struct {
 	Options
 	Node    string
+	Boot    string        // identifies this boot of the machine; it may be ""
 	Address func() string // of the node
 	Store   *state.Store
 	Flush   func(context.Context) error // returns when the cluster has the records of Store

@@ -86,6 +86,7 @@ func TestRestartedAgentFindsOutWhatItMissed(t *testing.T) {
 		"lost crash":              {script: "die=3 forget", death: "exit code 3"},
 		"lost oom":                {script: "oom die=137 forget", death: "out of memory (exit code 137)"},
 		"lost stop":               {container: stopByQuit, script: "kill=3 die=131 forget"},
+		"lost forced stop":        {script: "kill=15 kill=9 die=137 stop forget"},
 		"lost removal":            {script: "die=3 forget destroy"},
 		"lost restart":            {script: "die=0 start=starting forget"},
 		"lost rename":             {script: "rename=b forget", services: "b passing"},
