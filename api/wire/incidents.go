@@ -41,6 +41,7 @@ const (
 	SourceReceiver    = "receiver"    // a receiver of notifications fails; the kind is SubjectNode
 	SourceCertificate = "certificate" // a checked certificate expires soon; the kind is SubjectInstance
 	SourceJob         = "job"         // a job has a Warning, or is overdue while a registered lease has its id; the kind is SubjectJob
+	SourceCheck       = "check"       // a check of an instance or a machine has warned for the grace period; the kind is SubjectInstance
 	SourceRelease     = "release"     // a program has never passed its check, so it has no lease; the kind is SubjectInstance
 	SourceMail        = "mail"        // messages fail, are dead letters or have expired unread; the kind is SubjectInstance
 )

@@ -13,6 +13,7 @@ type Finding struct {
 	Warning bool   `json:"warning,omitempty"` // or else it is critical
 	Partial bool   `json:"partial,omitempty"` // the receiver reaches some of its recipients
 	End     string `json:"end,omitempty"`     // how it has ended, if its source knows; see EndFinding
+	Checks  string `json:"checks,omitempty"`  // only with wire.SourceCheck; see CheckFinding
 	Mail    *Mail  `json:"mail,omitempty"`    // only with wire.SourceMail
 }
 
@@ -80,7 +81,7 @@ func (s *subject) showFinding() {
 		return
 	}
 
-	if f.Mail.hasNewsSince(r.finding.Mail) {
+	if f.Mail.hasNewsSince(r.finding.Mail) || f.hasNewChecks(&r.finding) {
 		r.news.noteRestated()
 	}
 

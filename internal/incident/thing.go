@@ -66,7 +66,9 @@ func (in *Incident) Thing() wire.ThingRef {
 }
 
 // findingStates has the state of a subject by the source of its finding.
-var findingStates = map[string]string{wire.SourceCertificate: thing.Expiring, wire.SourceRelease: thing.Stuck, wire.SourceJob: thing.Late}
+var findingStates = map[string]string{
+	wire.SourceCertificate: thing.Expiring, wire.SourceCheck: thing.Warning, wire.SourceRelease: thing.Stuck, wire.SourceJob: thing.Late,
+}
 
 // condition returns the state of the subject of an open incident, and what a summary adds to it.
 func (in *Incident) condition() (state, detail string) {

@@ -29,7 +29,7 @@ const LOOKS = [
   [['down', 'dead', 'unreachable', 'missing', 'late', 'vacant'], 'expired', 'end'],
   [['failed', 'failing', 'restarting', 'stuck', 'full', 'expired'], 'failed', 'end'],
   [['hung', 'unhealthy'], 'critical', 'end'],
-  [['degraded', 'expiring', 'flapping', 'recovering'], 'critical', 'held'],
+  [['degraded', 'warning', 'expiring', 'flapping', 'recovering'], 'critical', 'held'],
   [['blocked', 'held'], 'held', 'held'],
   [['paused'], 'held', ''],
   [['starting', 'draining', 'running'], 'draining', ''],

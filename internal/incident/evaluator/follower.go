@@ -50,6 +50,8 @@ type follower struct {
 	batch      []registry.KeptEvent
 	agents     agents
 	startups   startups
+
+	checkWarnings checkWarnings
 }
 
 // cursor returns the position of the engine after a step.
@@ -74,6 +76,7 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 	}
 	census := TakeCensus(f.view)
 	f.agents, f.startups = newAgents(census), startups{}
+	f.checkWarnings = newCheckWarnings(stored.Records)
 	offset := census.Wall - int64(census.ClusterMS)
 	f.engine.Advance(0, wire.Time(offset), 0)
 	f.declare(stored, wire.Time(census.Wall), func(string, string) incident.State { return incident.Absent })
@@ -86,6 +89,7 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 		f.silences.Set(f.engine, stored.Silences, wire.Time(f.engine.Now()+offset))
 		f.engine.Start(from.Progress)
 		f.stateCertificates(from.Now)
+		f.stateCheckWarnings(from.Now)
 		started()
 	}
 	for p := range PastOf(census) {
@@ -149,6 +153,7 @@ func (f *follower) catchUp() error {
 				f.silences.Set(f.engine, declared.Silences, wire.Time(f.engine.Now()+offset))
 			}
 			f.stateCertificates(now)
+			f.stateCheckWarnings(now)
 			f.stateStartups()
 			return err
 		}
@@ -178,6 +183,7 @@ func (f *follower) advance(now int64, wall wire.Time) error {
 // feed passes one change to the engine. The records of the Consul API are no instances. Nor are the
 // leases of owners, unless their ids are declared.
 func (f *follower) feed(p *Past) error {
+	f.checkWarnings.note(p)
 	if !catalog.IsRecordNS(p.NS) {
 		if err := f.advance(p.ClusterMS, wire.Time(p.At)); err != nil {
 			return err

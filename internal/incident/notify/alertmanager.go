@@ -39,7 +39,7 @@ var alertNames = map[Kind]string{
 	kindBelow: "RollcallTooFewInstances", kindEmpty: "RollcallNoInstances",
 	kindDied: "RollcallInstanceDied", kindCritical: "RollcallCheckCritical",
 	kindReceiver: "RollcallReceiverFailing", kindCertificate: "RollcallCertificateExpiring", kindRelease: "RollcallReleaseStuck",
-	kindMail: "RollcallMailInTrouble",
+	kindMail: "RollcallMailInTrouble", kindCheck: "RollcallCheckWarning",
 }
 
 // labelName matches the names that every version of Alertmanager accepts.

@@ -230,7 +230,7 @@ func label(kind string, n int) string {
 	switch kind {
 	case "", thing.Service:
 		return ""
-	case thing.Certificate:
+	case thing.Certificate, thing.Check:
 		return noun + " of "
 	case thing.Mail:
 		return noun + " for "

@@ -138,6 +138,7 @@ const (
 	kindVoter       Kind = "voter"
 	kindReceiver    Kind = wire.SourceReceiver
 	kindCertificate Kind = wire.SourceCertificate
+	kindCheck       Kind = wire.SourceCheck
 	kindRelease     Kind = wire.SourceRelease
 	kindMail        Kind = wire.SourceMail
 	kindMissing     Kind = "missing" // an expected machine, instance or lock

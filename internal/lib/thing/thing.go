@@ -23,13 +23,14 @@ const (
 	Node        = "node"      // a voter of the cluster
 	Receiver    = "receiver"
 	Certificate = "certificate"
+	Check       = "check"   // the checks of one instance or machine that warn
 	Release     = "release" // a program that has never passed its check
 	Client      = "client"  // a host that abandons per-request locks
 	Mail        = "mail"    // the messages for one mailbox, or for a fleet of them
 )
 
 // Kinds has all kinds, in the order of a list.
-var Kinds = []string{Namespace, Node, Receiver, Machine, Service, Instance, Release, Certificate, Mail, Job, Lock, Client, Device, Room, Person}
+var Kinds = []string{Namespace, Node, Receiver, Machine, Service, Instance, Release, Check, Certificate, Mail, Job, Lock, Client, Device, Room, Person}
 
 // The states. Jobs also have those of wire.Job.
 const (
@@ -49,6 +50,7 @@ const (
 	Full        = "full"
 	Expired     = "expired"
 	Expiring    = "expiring"
+	Warning     = "warning"
 	Flapping    = "flapping"
 	Recovering  = "recovering"
 	Blocked     = "blocked"
@@ -70,7 +72,7 @@ const (
 
 // States has all states, roughly the worst first.
 var States = []string{
-	Down, Dead, Unreachable, Missing, Failed, Hung, Late, Vacant, Failing, Restarting, Unhealthy, Degraded, Stuck, Full, Expired, Expiring, Flapping, Recovering,
+	Down, Dead, Unreachable, Missing, Failed, Hung, Late, Vacant, Failing, Restarting, Unhealthy, Degraded, Stuck, Full, Expired, Warning, Expiring, Flapping, Recovering,
 	Blocked, Starting, Draining, Stopped, Paused, Waiting, Running, OK, Up, Held, Free, Occupied, Empty, Online, Offline,
 }
 
@@ -125,6 +127,8 @@ func Predicate(state string) string {
 		return "has " + state
 	case Failing, Restarting:
 		return "keeps " + state
+	case Warning:
+		return "warns"
 	}
 	return "is " + state
 }
@@ -136,6 +140,8 @@ func PluralPredicate(state string) string {
 		return "have " + state
 	case Failing, Restarting:
 		return "keep " + state
+	case Warning:
+		return "warn"
 	}
 	return "are " + state
 }
