@@ -140,7 +140,7 @@ func (w *Watcher) explainUnseen(r *run, c *container) verdict {
 		x.stopped = true
 	case x.code == exitBySignal+sigKill:
 		x.stopped = !x.oom
-	case r.Boot != "" && r.Boot != w.cfg.Boot: // a program may answer its stop signal with any code
+	case w.predatesBoot(r): // a program may answer its stop signal with any code
 		x.stopped = true
 	}
 	return x.judge()

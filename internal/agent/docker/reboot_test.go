@@ -53,6 +53,26 @@ func TestAnOrderlyRebootIsNoDeath(t *testing.T) {
 	}
 }
 
+func TestAfterARebootNoContainerIsListedBeforeDockerResponds(t *testing.T) {
+	inBubble(t, func(b *bench) {
+		b.create("a", always, web)
+		b.create("b", "", web)
+		b.play("a", "start")
+		b.play("b", "start")
+		b.stop()
+		b.shutDownEngine("a", "kill=15 die=0 stop")
+		b.shutDownEngine("b", "kill=15 kill=9 die=137 stop")
+
+		b.boots++
+		b.must(b.startAgent())
+		b.expect(time.Minute, "")
+
+		b.play("a", "start")
+		b.locked(func() { b.refuses = nil })
+		b.expect(time.Minute, "a passing")
+	})
+}
+
 func TestARebootHidesNoLaterCrash(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		b.create("a", always, web)

@@ -47,6 +47,9 @@ type run struct {
 // began returns when the run started, or 0.
 func (r *run) began() int64 { return cmp.Or(r.Started, r.startEventAt) }
 
+// predatesBoot reports whether the machine has rebooted since the run was last seen.
+func (w *Watcher) predatesBoot(r *run) bool { return r.Boot != "" && r.Boot != w.cfg.Boot }
+
 func (w *Watcher) track(id string) *run {
 	if w.runs[id] == nil {
 		w.runs[id] = &run{Container: catalog.Container{ID: id, StopSignal: sigTerm}}

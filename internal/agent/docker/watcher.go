@@ -101,7 +101,7 @@ func Forget(store *state.Store) {
 }
 
 // Start makes the store agree with the engine. Call it before anything is published. If the engine
-// is down, as it may be while the machine boots, the known containers drain until Run reaches it.
+// is down, the containers that may still run drain until Run reaches it.
 func (w *Watcher) Start(ctx context.Context) error {
 	err := w.sync(ctx)
 	switch {
@@ -111,7 +111,11 @@ func (w *Watcher) Start(ctx context.Context) error {
 		return fmt.Errorf("cannot find Docker: %w; start it before the agent, mount its socket into the agent's container, or set DOCKER_HOST", err)
 	case !w.synced:
 		for _, r := range w.runs {
-			w.drain(r, "Docker has not responded since the agent started")
+			if w.predatesBoot(r) { // a new lease would be stopped without its agent, which is an outage
+				w.withdraw(r)
+			} else {
+				w.drain(r, "Docker has not responded since the agent started")
+			}
 		}
 	}
 	w.report(err != nil, err)
