@@ -135,11 +135,12 @@ func TestCheckInTheCatalogIsANotice(t *testing.T) {
 		ofMachine, ofInstance    []catalog.Check
 		script, verdict, notices string
 	}{
-		"passing":       {[]catalog.Check{passing}, []catalog.Check{passing}, "1s", allIsWell, ""},
-		"machine warns": {[]catalog.Check{passing, warning}, nil, "1s", noIncident + "a check of db1 warns", "machine db1: its check disk warns: 91 % used"},
-		"machine fails": {[]catalog.Check{warning, failing}, nil, "1s", noIncident + "a check of db1 fails", "machine db1: its check raid fails: degraded"},
-		"service warns": {nil, []catalog.Check{warning}, "1s", noIncident + "a check of web warns", "service web: the check of a warns: 91 % used"},
-		"maintenance":   {nil, []catalog.Check{maintenance, passing}, "drain a", allIsWell, ""},
+		"passing":        {[]catalog.Check{passing}, []catalog.Check{passing}, "1s", allIsWell, ""},
+		"machine warns":  {[]catalog.Check{passing, warning}, nil, "1s", noIncident + "a check of db1 warns", "machine db1: its check disk warns: 91 % used"},
+		"machine fails":  {[]catalog.Check{warning, failing}, nil, "1s", noIncident + "a check of db1 fails", "machine db1: its check raid fails: degraded"},
+		"service warns":  {nil, []catalog.Check{warning}, "1s", noIncident + "a check of web warns", "service web: the check of a warns: 91 % used"},
+		"warns for long": {[]catalog.Check{warning}, nil, "1m", "warning: Check of machine db1 warns", "machine db1: its check disk warns: 91 % used"},
+		"maintenance":    {nil, []catalog.Check{maintenance, passing}, "drain a", allIsWell, ""},
 		"failing in maintenance": {
 			nil,
 			[]catalog.Check{maintenance, failing},
@@ -147,10 +148,10 @@ func TestCheckInTheCatalogIsANotice(t *testing.T) {
 			noIncident + "a check of web fails", "service web: the check of a fails: degraded",
 		},
 		"dead instance":  {nil, []catalog.Check{failing}, "1m; fail a; dismiss", allIsWell, ""},
-		"dead machine":   {[]catalog.Check{warning}, []catalog.Check{warning}, "1m; expire agent:db1; dismiss", allIsWell, ""},
+		"dead machine":   {[]catalog.Check{warning}, []catalog.Check{warning}, "20s; expire agent:db1; dismiss", allIsWell, ""},
 		"stopped agent":  {[]catalog.Check{warning}, nil, "leave agent:db1", noIncident + "1 machine is stopped", ""},
 		"displaced id":   {nil, []catalog.Check{warning}, "serve a web", allIsWell, ""},
-		"beside trouble": {[]catalog.Check{warning}, nil, "1m; fail b", "warning: Service web is degraded", "machine db1: its check disk warns: 91 % used"},
+		"beside trouble": {[]catalog.Check{warning}, nil, "20s; fail b", "warning: Service web is degraded", "machine db1: its check disk warns: 91 % used"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
@@ -185,7 +186,7 @@ func TestLargeCatalogFollowsItsChecks(t *testing.T) {
 	w.record(catalog.NodeKey("db1"), catalog.Record{})
 	w.checked("web-8", warning)
 	w.play("25h; serve a pay") // the events are dropped before a snapshot has read them
-	w.wantNotices(noIncident+"a check of web warns", "service web: the check of web-8 warns")
+	w.wantNotices("warning: Check of web-8 warns", "service web: the check of web-8 warns")
 }
 
 func TestReasonsNameTheCheckOnce(t *testing.T) {
