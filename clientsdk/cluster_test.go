@@ -280,13 +280,13 @@ func (c *cluster) register(id string, req *http.Request, body []byte) answer {
 	if err := json.Unmarshal(body, &reg); err != nil {
 		return problem(400, wire.CodeInvalidRequest)
 	}
-	status := 201
+	status, replaced := 201, uint64(0)
 	if old := c.leases[id]; old != nil && old.live {
 		if req.Header.Get(transport.HeaderIfNone) == "*" {
 			return answer{412, &wire.Problem{Code: wire.CodeIDTaken, Holder: &wire.Holder{Epoch: old.epoch}}}
 		}
 		c.end(old, wire.CauseReplaced)
-		status = 200
+		status, replaced = 200, old.epoch
 	}
 	c.revision++
 	l := &modelLease{id: id, epoch: c.revision, key: key, live: true, state: "alive", reg: reg, ttl: wire.DefaultTTL}
@@ -296,7 +296,9 @@ func (c *cluster) register(id string, req *http.Request, body []byte) answer {
 	l.deadline = c.now().Add(l.ttl)
 	c.leases[id] = l
 	c.keys[id+" "+key] = l
-	return answer{status, l.grant(c.revision)}
+	grant := l.grant(c.revision)
+	grant.ReplacedEpoch = replaced
+	return answer{status, grant}
 }
 
 // again answers a registration whose key was used before.

@@ -78,7 +78,7 @@ type Gateway struct {
 
 	mu     sync.Mutex // guards the fields below
 	leases map[string]*trackedLease
-	queue  list.List // of *trackedLease; each is in it at most once, so it is no longer than leases
+	queue  list.List // of *trackedLease; each is in it at most once
 }
 
 // trackedLease is the lease of one device. It takes about 200 bytes.
@@ -90,6 +90,7 @@ type trackedLease struct {
 	element   *list.Element // position in the queue; nil if the lease is not in it
 	sending   bool          // a heartbeat is being sent
 	beatAgain bool          // Beat was called in the meantime, so another heartbeat follows
+	replaced  bool          // see vouchFor
 }
 
 // NewGateway starts a gateway. Defer its Close.
@@ -149,7 +150,20 @@ func (g *Gateway) Grant(ctx context.Context, id string, reg wire.Registration) (
 		return nil, err
 	}
 	ttl := time.Duration(grant.TTLMS) * time.Millisecond
+	if grant.ReplacedEpoch != 0 {
+		g.vouchFor(&trackedLease{id: grant.ID, epoch: grant.ReplacedEpoch, ttl: ttl, replaced: true})
+	}
 	return grant, g.trackLease(&trackedLease{id: grant.ID, epoch: grant.Epoch, ttl: ttl, seq: grant.Seq})
+}
+
+// vouchFor queues one heartbeat of an epoch that Grant has replaced. Its refusal shows the cluster that the
+// device was not killed: a gateway that restarts registers all its devices again.
+func (g *Gateway) vouchFor(t *trackedLease) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.queue.Len() < 2*g.config.Leases {
+		g.enqueue(t)
+	}
 }
 
 // Track adopts a lease that was granted before. seq is its last heartbeat's, or 0.
@@ -295,10 +309,22 @@ func (g *Gateway) deliverBatch(ctx context.Context, a *transport.Retrier, batch 
 	g.settleBatch(leases, results)
 	asked = min(transport.RetryAfter(results[0].Err), s.pace.tryTimeout())
 
-	if ctx.Err() == nil {
+	results = withoutReplaced(results, leases)
+	if ctx.Err() == nil && len(results) > 0 {
 		g.callbackMu.Lock()
 		defer g.callbackMu.Unlock()
 		callback.Notify(g.client.log, "OnResults", g.config.OnResults, results)
+	}
+	return asked
+}
+
+// withoutReplaced drops the results of vouchFor, for which the program has not asked.
+func withoutReplaced(results []BeatResult, leases []*trackedLease) []BeatResult {
+	asked := results[:0]
+	for i, t := range leases {
+		if !t.replaced {
+			asked = append(asked, results[i])
+		}
 	}
 	return asked
 }

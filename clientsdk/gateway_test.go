@@ -360,3 +360,21 @@ func TestAClosedGatewayTakesNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestGatewayShowsThatAReplacedDeviceWasNotKilled(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		_ = crew(t, b, 3, GatewayConfig{}).Close()
+		b.forgetHits()
+
+		results := new(journal[[]BeatResult])
+		g := crew(t, b, 3, GatewayConfig{OnResults: results.add})
+		pass(time.Second)
+
+		if got := len(b.record("POST")); got != 1 {
+			t.Errorf("got %d batches for the replaced epochs, want 1", got)
+		}
+		if got := results.all(); len(got) != 0 || g.Tracked() != 3 {
+			t.Errorf("got the results %+v and %d tracked leases, want none and 3", got, g.Tracked())
+		}
+	})
+}

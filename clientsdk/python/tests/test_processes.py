@@ -175,3 +175,17 @@ def test_fork_waits_for_a_dns_lookup(node, monkeypatch):
             os._exit(in_libc.locked())
         print(os.wait()[1])
     """) == ["True", "0"]
+
+
+def test_forked_child_continues_the_epoch_of_its_parent():
+    """Or the cluster would report a parent that has become a daemon as killed."""
+    assert python("""
+        epoch = client.register("daemon").epoch
+        if os.fork() == 0:
+            attempt, bodies = client._core.attempt, []
+            client._core.attempt = lambda request, *args: bodies.append(request.body) or attempt(request, *args)
+            client.register("daemon"), client.register("other")
+            print(bodies[0]["continues"] == epoch, "continues" in bodies[1])
+            os._exit(0)
+        os.wait()
+    """) == ["True False"]

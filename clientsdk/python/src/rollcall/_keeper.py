@@ -56,6 +56,7 @@ STOP_TIMEOUT = 300.0  # how long a server may take to stop before its health che
 MAX_BACKGROUND_WAIT = 0.528  # the longest that a node delays a renewal, so that it shares a commit
 
 keepers: set["Keeper"] = set()  # all that are not released, also those inherited through a fork
+_granted: "weakref.WeakValueDictionary[tuple[str | None, str], Keeper]" = weakref.WeakValueDictionary()  # the latest
 
 
 def split_address(address: str) -> dict[str, Any]:
@@ -319,7 +320,7 @@ class Keeper:
     async def _register(self) -> dict[str, Any]:
         path, key, self._key_sent, self._key_written = self.path, uuid.uuid4().hex, math.inf, False
         headers = {"Idempotency-Key": key} | ({"If-None-Match": "*"} if self._exclusive else {})
-        continues = self.epoch or None  # the cluster drains the new lease if an operator had drained that one
+        continues = self.epoch or self._inherited_epoch()  # keeps an operator's drain, and shows that nobody was killed
         if parent := self._parent:
             await self.changed.until(lambda: parent.epoch)
             self.body["parent"] = {"id": parent.id, "epoch": self._parent_epoch or parent.epoch}
@@ -348,7 +349,13 @@ class Keeper:
             else:
                 self._key, self._seq, self.epoch, self.ttl = "", grant["seq"], grant["epoch"], grant["ttl_ms"] / 1000
                 self.extend(self._key_sent)
+                _granted[self.cluster.namespace, self.id] = self
                 return grant
+
+    def _inherited_epoch(self) -> int | None:
+        """Return the epoch under which the parent process held this id at the fork."""
+        earlier = _granted.get((self.cluster.namespace, self.id))
+        return earlier.epoch if earlier and earlier.inherited() else None
 
     async def _send_registration(self, request: Request) -> Reply:
         if self.epoch or self._key_sent < math.inf:
