@@ -115,7 +115,8 @@ type Registration struct {
 	Choice *StatusChoice `json:"choice,omitempty"` // only with an owner
 	Idle   bool          `json:"idle,omitempty"`   // nobody is using the device
 
-	// Continues is the holder's last epoch. If that lease was drained, so is the new one.
+	// Continues is the holder's last epoch. If that lease was drained, so is the new one. If it still
+	// lives, its holder does not count as killed.
 	Continues uint64 `json:"continues,omitempty"`
 	Check     *Check `json:"check,omitempty"` // see Patch.Check
 }

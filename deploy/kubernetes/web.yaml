@@ -29,7 +29,7 @@ spec:
             - --check=http://localhost:$(PORT)/healthz
             # The program gets SIGTERM only after clients have stopped choosing the pod.
             - --drain-wait=5s
-            # Reports a container that was killed as a whole, as for lack of memory, when it restarts.
+            # Reports a container that was killed as a whole, as for lack of memory, as soon as it restarts.
             - --report-restart
             - --
           args: [/shop, serve]

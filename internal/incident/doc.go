@@ -4,7 +4,7 @@
 // docs/reference/incidents.md states the rules, and docs/internals/decisions/0029-incidents.md gives their reasons.
 // Each rule has one file, with its own constants:
 //
-//  1. failure.go: what counts as a failure
+//  1. failure.go: what counts as a failure; takeover.go and kill.go say when a takeover does
 //  2. steadiness.go and stop.go: how many instances a subject needs, and when it is steady
 //  3. outage.go: when an outage begins, and when it pages
 //  4. recovery.go: when an outage ends, and how each page delays that

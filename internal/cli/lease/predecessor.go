@@ -26,8 +26,8 @@ func (c *runCommand) checkReportRestart() error {
 	return nil
 }
 
-// reportPredecessor implements --report-restart. If a run is killed together with its command, nobody
-// reports that. Its lease would expire, but a quick restart takes the lease over, which is no failure.
+// reportPredecessor implements --report-restart. If a run is killed together with its command, the
+// cluster needs a TTL to be sure of that. A caller who never hands an id over knows it at the restart.
 //
 // The command starts even if the report fails.
 func (c *runCommand) reportPredecessor(ctx context.Context, client *clientsdk.Client) {

@@ -88,7 +88,7 @@ gets SIGTERM and then SIGKILL before the lease can expire. Checks apply after th
 	f.StringArrayVar(&c.checks, "check", nil, checkUsage)
 	f.DurationVar(&c.wait, "wait", time.Minute, "timeout for registering the lease; does not apply if CMD starts first")
 	f.BoolVar(&c.startFirst, "start-first", false, "start CMD at once, and register the lease when the cluster is reachable")
-	f.BoolVar(&c.reportRestart, "report-restart", false, "if the id is alive at the start, report that its earlier run was killed, as for lack of memory")
+	f.BoolVar(&c.reportRestart, "report-restart", false, "if the id is alive at the start, report at once that its earlier run was killed, and not a TTL later")
 	f.BoolVar(&c.exclusive, "exclusive", false, "fail if another holder has the id, and stop CMD before the lease can expire")
 	f.BoolVar(&c.reclaim, "reclaim", false, "register again after another holder took the id over, or an operator evicted it")
 	f.BoolVar(&c.stopWhenLost, "stop-when-lost", false, "send SIGTERM to CMD when the lease is lost permanently (default: true with --exclusive, unless --reclaim is given)")
