@@ -45,7 +45,7 @@ func TestOnlyTheReleaseThatNeverComesUpPages(t *testing.T) {
 	}
 
 	g.sh(0, regexp.MustCompile(`rollcall incidents dismiss \d+`).FindString(alerts))
-	g.awaitAlert("web was dismissed")
+	g.awaitAlert("service web was dismissed")
 
 	var open wire.Incidents
 	if get(g.nodes[0].endpoint(), wire.PathIncidents, &open); open.Open != 0 {
