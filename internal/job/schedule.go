@@ -11,6 +11,8 @@ import (
 	"unicode"
 
 	cron "github.com/netresearch/go-cron"
+
+	"github.com/rollcall/rollcall/internal/lib/localzone"
 )
 
 // maxEarly is how long before its time a run may come, because the job's clock is ahead.
@@ -24,6 +26,8 @@ const (
 )
 
 const wantSchedule = "want the five time fields of a crontab, such as 30 2 * * 1-5, a word such as @daily, or a systemd calendar event, such as Mon..Fri 02:30"
+
+var errNotZone = errors.New("want the name of a time zone, such as Europe/Berlin or UTC")
 
 // useTTL ends an error with advice that applies only to jobs.
 const useTTL = "; for an interval, use ttl"
@@ -49,9 +53,18 @@ type schedule struct {
 func parseZone(name string) (*time.Location, error) {
 	zone, err := time.LoadLocation(name)
 	if err != nil || name == "Local" || name != "" && !unicode.IsUpper(rune(name[0])) { // these differ between nodes
-		return nil, errors.New("want the name of a time zone, such as Europe/Berlin or UTC")
+		return nil, errNotZone
 	}
 	return zone, nil
+}
+
+// loadZone returns the zone with a name, or nil. It also takes a POSIX rule, by which a machine describes a zone whose
+// name it does not know.
+func loadZone(name string) *time.Location {
+	if zone, err := parseZone(name); err == nil {
+		return zone
+	}
+	return localzone.FromRule(name)
 }
 
 func parseSchedule(text string, zone *time.Location) (*schedule, error) {

@@ -10,9 +10,9 @@ import (
 
 // CheckWindows returns the field of a recurring silence that is invalid, and why.
 func CheckWindows(s wire.Silence, now time.Time) (field string, _ error) {
-	zone, err := parseZone(s.TZ)
-	if err != nil {
-		return "tz", err
+	zone := loadZone(s.TZ)
+	if zone == nil {
+		return "tz", errNotZone
 	}
 	times, err := parseSchedule(s.Schedule, zone)
 	if err != nil {
@@ -30,9 +30,9 @@ func Window(s wire.Silence, now wire.Time) wire.Silence {
 	if s.Schedule == "" {
 		return s
 	}
-	zone, err := parseZone(s.TZ)
-	times, invalid := parseSchedule(s.Schedule, zone)
-	if err != nil || invalid != nil { // only if this node knows fewer zones than the node that checked it
+	zone := loadZone(s.TZ)
+	times, err := parseSchedule(s.Schedule, zone)
+	if zone == nil || err != nil { // only if this node knows fewer zones than the node that checked it
 		return s
 	}
 	length := time.Duration(s.ForMS) * time.Millisecond

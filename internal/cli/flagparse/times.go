@@ -74,7 +74,9 @@ func (c Clock) parse(text string) (at time.Time, isLocal bool, _ error) {
 	if parts == nil {
 		return at, false, errNotTime
 	}
-	date, minute, second := parts[1], parts[2], parts[3]
+
+	date := parts[1]
+	minute, second := parts[2], parts[3]
 	utc, offset := parts[4], parts[5]+parts[6]
 
 	at, err := time.Parse("2006-01-02 15:04:05 -0700", date+" "+cmp.Or(minute, "00:00")+cmp.Or(second, ":00")+" "+cmp.Or(offset, "+0000"))
@@ -101,11 +103,15 @@ func (c Clock) zone() (*time.Location, error) {
 		return c.Zone, nil
 	}
 
-	// Go takes a TZ that it cannot read for UTC.
-	if name := localzone.OfProcess(); name != "UTC" && time.Local.String() == "UTC" {
-		return nil, fmt.Errorf("TZ=%s is not the name of a time zone: add UTC or an offset such as +01:00 to the time", name)
+	// Package time takes a TZ that it cannot read for UTC, and it cannot read a rule.
+	name := localzone.OfProcess()
+	if name == "UTC" || time.Local.String() != "UTC" {
+		return time.Local, nil
 	}
-	return time.Local, nil
+	if zone := localzone.FromRule(name); zone != nil {
+		return zone, nil
+	}
+	return nil, fmt.Errorf("TZ=%s is not a time zone: correct it, or add UTC or an offset such as +01:00 to the time", name)
 }
 
 // timesOf returns when the clocks of a zone show a reading, the earlier time first. The reading is given as if it were

@@ -115,11 +115,11 @@ func (c *silenceCommand) readPlan(cmd *cobra.Command, s *wire.NewSilence) error 
 
 	clock := flagparse.ClockOf(cmd)
 	if c.tz != "" {
-		zone, err := time.LoadLocation(c.tz)
-		if err != nil {
+		zone, _ := time.LoadLocation(c.tz) // nil after an error
+		clock.Zone = cmp.Or(zone, localzone.FromRule(c.tz))
+		if clock.Zone == nil {
 			return exit.Usagef("--tz %q: want the name of a time zone, such as Europe/Berlin or UTC", c.tz)
 		}
-		clock.Zone = zone
 	}
 
 	from, err := clock.Future("--from", c.from)
@@ -181,7 +181,7 @@ func formatStart(from wire.Time) string {
 // describePlan returns the flags that set a planned silence.
 func describePlan(s *wire.Silence) string {
 	if s.Schedule != "" {
-		return fmt.Sprintf("--schedule '%s' --tz %s --for %s", s.Schedule, s.TZ, render.Duration(time.Duration(s.ForMS)*time.Millisecond))
+		return fmt.Sprintf("--schedule '%s' --tz %s --for %s", s.Schedule, command.ShellWord(s.TZ), render.Duration(time.Duration(s.ForMS)*time.Millisecond))
 	}
 	return fmt.Sprintf("--from %s --for %s", s.From.Time().Format(time.RFC3339Nano), render.Duration(s.Until.Time().Sub(s.From.Time())))
 }

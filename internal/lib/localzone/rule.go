@@ -1,4 +1,4 @@
-package job
+package localzone
 
 import (
 	"encoding/binary"
@@ -15,22 +15,18 @@ const (
 
 var posixRule = regexp.MustCompile(`^` + ruleName + ruleOffset + `(` + ruleName + `(` + ruleOffset + `)?((` + ruleChange + `){2})?)?$`)
 
-// loadZone returns the zone with a name, or nil. It also takes a POSIX rule, by which a machine describes a zone whose
-// name it does not know.
-func loadZone(name string) *time.Location {
-	if zone, err := parseZone(name); err == nil {
-		return zone
-	}
-	if !posixRule.MatchString(name) {
+// FromRule returns the zone that a POSIX rule describes, or nil if the text is no rule.
+func FromRule(rule string) *time.Location {
+	if !posixRule.MatchString(rule) {
 		return nil
 	}
 
-	zone, _ := time.LoadLocationFromTZData(name, zoneFile(name)) // nil after an error
+	zone, _ := time.LoadLocationFromTZData(rule, encodeRule(rule)) // nil after an error
 	return zone
 }
 
-// zoneFile returns a zone file (RFC 8536) that has nothing but a rule. Package time reads rules only from there.
-func zoneFile(rule string) []byte {
+// encodeRule returns a zone file (RFC 8536) that has nothing but a rule. Package time reads rules only from there.
+func encodeRule(rule string) []byte {
 	const headerBytes, typeCountAt, charCountAt = 44, 36, 40
 
 	block := make([]byte, headerBytes)
