@@ -18,7 +18,7 @@ func playJobScripts(t *testing.T, scripts map[string]string) {
 func TestSilentRuns(t *testing.T) {
 	const (
 		killed  = `lives 1m cron=@daily max=2h id=a; silent 39s; warns has a silent run; `
-		blocked = `wins cron=*/5_*_*_*_* max=20m id=a living; silent 39s; warns --once is blocked for up to 20m; `
+		blocked = `wins cron=*/5_*_*_*_* max=20m id=a living; silent 39s; warns --once is blocked until 2026-11-18 12:20:00 UTC; `
 	)
 	playJobScripts(t, map[string]string{
 		"pages after its longest duration": killed + `118m10s; pages has not finished after 2h; is hung hung`,

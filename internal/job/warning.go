@@ -1,7 +1,6 @@
 package job
 
 import (
-	"fmt"
 	"math"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -36,16 +35,14 @@ func (j *Job) isSilent(r *run) bool {
 }
 
 func (j *Job) warnOfSilence(r *run) warning {
-	w := warning{text: fmt.Sprintf("has a silent run: it started at %s%s, and has sent no heartbeat since %s",
-		j.format(r.StartedAt), r.onHost(), j.format(r.SilentSince))}
+	w := warning{host: r.host()}
+	w.text = "has a silent run" + r.onHost() + ": no heartbeat since " + j.format(r.SilentSince)
 
-	w.host = r.host()
-	if r.isRunning() {
-		w.text += "; it counts as hung at " + j.format(j.hangsAt(r))
-	}
 	if advice := j.adviseOnBlock(r); advice != "" {
 		w.text += advice
 		w.changesAt = j.hangsAt(r)
+	} else {
+		w.text += "; it counts as hung at " + j.format(j.hangsAt(r))
 	}
 	return w
 }
@@ -57,8 +54,7 @@ func (j *Job) adviseOnBlock(r *run) string {
 	}
 
 	free := words.Command("ping", j.who.NS, j.who.ID, "--stopped")
-	return fmt.Sprintf("; --once is blocked for up to %s from its start; if the run is gone, free it: %s",
-		words.Milliseconds(int64(j.hangsAt(r)-r.StartedAt)), free)
+	return "; --once is blocked until " + j.format(j.hangsAt(r)) + "; if the run is gone, free it with " + free
 }
 
 // warnOfStop warns of a stopped run from the time at which the job would have been late.

@@ -59,7 +59,7 @@ func TestKilledRunIsReportedAndALiveOneIsNot(t *testing.T) {
 	start("killed", "--heartbeat")()
 	start("blocker", "--once")()
 	g.awaitAlert("killed started at .* has sent no heartbeat")
-	g.awaitAlert("blocker has a silent run: .* --once is blocked")
+	g.awaitAlert("blocker has a silent run.* --once is blocked")
 	if got := state("alive"); got != wire.JobRunning {
 		t.Errorf("the run that lives is %s", got)
 	}
