@@ -47,10 +47,11 @@ func (p *player) playOnHost(step string) {
 		p.Register(args[1], onHost(serviceOf(args[1])))
 	case "hosts":
 		p.Register(catalog.MachineID(args[1]), onHost(catalog.AgentService))
-	case "succeeds", "fails", "starts":
+	case "succeeds", "fails", "starts", "vanishes":
 		run := wire.RunReport{ID: wire.Time(p.Wall).Time().String(), Host: args[1], Start: true, Once: slices.Contains(args, "once")}
+		run.Alive = args[0] == "vanishes"
 		p.reportOnHost(run, false)
-		if run.Start, run.Once = false, false; args[0] != "starts" {
+		if run.Start, run.Once = false, false; args[0] == "succeeds" || args[0] == "fails" {
 			p.reportOnHost(run, args[0] == "fails")
 		}
 	case "stuck", "unstuck", "stopped":
@@ -116,6 +117,7 @@ func TestSilenceOfAMachineCoversItsJobs(t *testing.T) {
 		"a hung run":                    "succeeds db2; 1h; starts db1; 90m" + quiet,
 		"a missed run after a move":     "succeeds db2; 1h; succeeds db1; 150m" + quiet,
 		"a claimed run that fails":      "succeeds db2 once; 1h; fails db1 once; 1m" + quiet,
+		"a silent run":                  "vanishes db1; 5m; news:",
 		"not a failure elsewhere":       "succeeds db1; 1h; fails db2; 1m" + loud,
 		"not a run that nobody claims":  "succeeds db1 once; 1h; succeeds db1 once; 150m" + loud,
 		"nor after a silenced failure":  "fails db1 once; 1m; paged:; 150m" + loud,
