@@ -155,7 +155,7 @@ func TestYearOfAWeekdayJob(t *testing.T) {
 			}
 			fate := map[int]string{0: wire.RunMissed, 1: wire.RunFailed, 2: wire.RunHung, 3: "killed", 4: "killed and retried", 5: "failed and retried"}[min(day, 1)*random.IntN(18)]
 			if seen[fate]++; fate == wire.RunMissed {
-				overdue(due.UnixMilli()+grace, "missed the run that was due at "+due.Format(time.DateTime+" MST"))
+				overdue(due.UnixMilli()+grace, "missed the run that was due at "+due.Format(time.DateTime+" -0700 MST"))
 				continue
 			}
 			quietUntil(due.UnixMilli() + (random.Int64N(121)-60)*second)
