@@ -60,6 +60,7 @@
 //	expiry_shares.go              keeps a mass expiry in one service from delaying the others
 //	protection.go, lease_hold.go  mass expiry protection: its rules, and the replicated holds
 //	rest.go                       lets an idle node tick less often
+//	takeovers.go                  finds out whether the holder of a replaced lease was killed
 //
 // Events and end records:
 //
