@@ -198,8 +198,10 @@ func TestTheClusterNotifiesDespiteAFailover(t *testing.T) {
 		n.Signal(syscall.SIGHUP)
 	}
 	awaitText(t, "['cy@example.com']", mail)
-	if text := mail(); strings.Count(text, "rollcall warning: web is down") != 2 {
-		t.Errorf("want two messages:\n%s", text)
+	text := mail()
+	_, latest, _ := strings.Cut(text, "['cy@example.com']")
+	if !strings.Contains(latest, ": web is down") || strings.Count(text, "expired at") != 2 { // the outage may have followed
+		t.Errorf("want the failure once for the old receiver, and once for the new one:\n%s", text)
 	}
 
 	bundle := filepath.Join(t.TempDir(), "bundle.tar.gz")
@@ -260,6 +262,39 @@ func readBundle(t *testing.T, path string) map[string]string {
 		files[header.Name] = string(content)
 	}
 	return files
+}
+
+// severityRoutes wakes somebody only for critical alerts.
+const severityRoutes = `
+route:
+  receiver: chat
+  group_by: [alertname, namespace, service]
+  group_wait: 1s
+  group_interval: 1s
+  routes: [{receiver: pager, matchers: [severity=critical]}]
+receivers:
+  - {name: chat, webhook_configs: [{url: "%[1]s/chat"}]}
+  - {name: pager, webhook_configs: [{url: "%[1]s/pager"}]}
+`
+
+func TestAlertmanagerPagesOnlyForAnOutage(t *testing.T) {
+	t.Parallel()
+	dir, box := t.TempDir(), newInbox(t)
+	c, alertmanager := startNotifying(t, dir, 1, fmt.Sprintf(severityRoutes, box.URL))
+	write(t, filepath.Join(dir, "rollcall.yaml"), "notify: alertmanager=http://"+alertmanager)
+	c.Start()
+	eventually(t, c.WaitReady)
+	first, second := startInstance(t, c, "web-1"), startInstance(t, c, "web-2")
+	clustertest.Output(t, localcluster.Command(rollcall, "expect", "service", "web", "--grace", "2s", "--addr", c.Nodes[0].HTTP))
+
+	first.Kill()
+	awaitText(t, "/chat web-1\n", box.String)
+	if got := box.String(); strings.Contains(got, "/pager") {
+		t.Errorf("got a page for one of two instances, want none:\n%s", got)
+	}
+
+	second.Kill()
+	awaitText(t, "/pager", box.String)
 }
 
 // twoRoutes has the recommended route and the default one, both ten times as fast.
