@@ -3,7 +3,6 @@ package notify
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -25,7 +24,7 @@ type identity struct {
 type alert struct {
 	identity
 	text, outcome string
-	output        string // the last lines of a job, or the stop of a server with the advice
+	output        string // the last lines of a job, or explainShortage
 	about         wire.ThingRef
 	page          string // see pageOf
 
@@ -130,8 +129,8 @@ func (s *Sender) failureAlerts(in *incident.Incident) (alerts []*alert) {
 // subjectAlerts returns the alerts about the subject as a whole. If the incident has no other, there is one.
 func (s *Sender) subjectAlerts(in *incident.Incident, alone bool, next *board, now time.Time) (alerts []*alert) {
 	a := alert{text: describeSubject(in), raised: in.Reported, ended: in.Ended, over: in.Ended != 0, page: pageOf(in)}
-	if in.IsStopped() {
-		a.output = strings.TrimSpace(in.Stop.Server.Text + "\n" + in.Advice())
+	if in.HasMembers() {
+		a.output = explainShortage(in)
 	}
 	if a.place = placeOf(in); a.over {
 		a.outcome = describeEnd(in)

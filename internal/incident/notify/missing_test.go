@@ -76,6 +76,7 @@ func TestAPagerAndAlertmanagerGetOnlyTheOutageOfAMissingService(t *testing.T) {
 		crash(w)
 		w.expectFiring(soon)
 		w.expectFiring(time.Minute, webOutage)
+		w.checkContains(w.mock.Annotation(webOutage, "description"), "web-1 (web) failed at", "exit code 7")
 		w.register("web-1")
 		w.expectFiring(time.Minute)
 	})

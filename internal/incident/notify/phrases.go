@@ -3,6 +3,7 @@ package notify
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -159,6 +160,16 @@ func describeSubject(in *incident.Incident) string {
 		return in.Summary() + ". The latest: " + in.Failures[len(in.Failures)-1].Text
 	}
 	return in.Summary()
+}
+
+// explainShortage returns lines about the latest failures of a subject's members, and the advice. A route may send
+// the alert of the subject to somebody who gets no alerts about its members.
+func explainShortage(in *incident.Incident) string {
+	var lines []string
+	for _, f := range in.Failures[max(0, len(in.Failures)-maxLines):] {
+		lines = append(lines, f.Text)
+	}
+	return strings.TrimSpace(strings.Join(append(lines, in.Advice()), "\n"))
 }
 
 // describeReturn says that an id is back, and after how long. The line about an instance is the same with and
