@@ -129,9 +129,7 @@ func (r *replica) update(ctx context.Context, records map[string]*catalog.Record
 	// record is refused must not stay as it was.
 	var removals []change
 	for key := range r.stored {
-		_, refused := r.refused[key]
-		record := records[key]
-		if record == nil && !refused || record != nil && record.Service != nil && refused && r.mustNotStay(change{key, record}) {
+		if r.needsRemoval(change{key, records[key]}) {
 			removals = append(removals, change{key: key})
 		}
 	}
@@ -145,6 +143,18 @@ func (r *replica) update(ctx context.Context, records map[string]*catalog.Record
 		return s.record == records[key] && (s.record != nil || !ok)
 	})
 	return nil
+}
+
+// needsRemoval reports whether a stored key has to go, after ch has been sent.
+func (r *replica) needsRemoval(ch change) bool {
+	_, refused := r.refused[ch.key]
+	if ch.record == nil {
+		return !refused
+	}
+	if ch.record.Service == nil || !refused {
+		return false
+	}
+	return r.isWithdrawal(ch) || r.marked[ch.record.Service.ID] != nil
 }
 
 // plan returns the changes to send, the urgent ones first, and those that were refused before.

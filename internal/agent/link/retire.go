@@ -53,9 +53,3 @@ func (r *replica) markRetired(ctx context.Context, snapshot catalog.Snapshot) er
 	}
 	return nil
 }
-
-// mustNotStay reports whether the cluster's copy of a service has to go, if the cluster refuses the change to it.
-func (r *replica) mustNotStay(ch change) bool {
-	_, isStored := r.stored[ch.key]
-	return r.isWithdrawal(ch) || isStored && r.marked[ch.record.Service.ID] != nil
-}

@@ -111,7 +111,10 @@ func (s *Store) isTaken(id string) bool {
 // dropTakenRetirement cancels a retirement if a program or a container has registered the ID since. Otherwise its
 // later deregistration would count as the retirement. The caller holds s.mu.
 func (s *Store) dropTakenRetirement(r *catalog.Record) {
-	if r == nil || r.Service == nil || r.FromFile || s.roster.Retired[r.Service.ID] == nil {
+	if r == nil || r.Service == nil {
+		return
+	}
+	if r.FromFile || s.roster.Retired[r.Service.ID] == nil {
 		return
 	}
 

@@ -84,7 +84,9 @@ func (c *checkWarnings) setExpectations(declared []wire.Expectation) {
 		return
 	}
 
-	c.declared, c.graces, c.dueAt = declared, map[subjectKey]int64{}, 0
+	c.declared = declared
+	c.dueAt = 0
+	c.graces = map[subjectKey]int64{}
 	for _, x := range declared {
 		if x.GraceMS > 0 {
 			c.graces[subjectKey{x.NS, x.Subject}] = x.GraceMS
