@@ -45,7 +45,7 @@ check_config() (
 if ! $upgrade || ! booted || ! systemctl --quiet is-active rollcall.service; then
 	echo 'rollcall is not started. Edit /etc/rollcall/rollcall.yaml, then run: systemctl enable --now rollcall'
 elif ! check_config; then
-	echo 'rollcall still runs the previous version, and would stay down after a restart or a reboot.' >&2
+	echo 'rollcall still runs the previous version, and may stay down after a restart or a reboot.' >&2
 	echo 'Correct /etc/rollcall/rollcall.yaml, then run: systemctl restart rollcall' >&2
 else
 	# Debian's wrapper obeys policy-rc.d, with which an operator can forbid restarts.

@@ -56,7 +56,8 @@ func (w *worker) judge() {
 		text := "can hear nothing: its key " + w.flaw.key + " never matches; rollcall server --check-config says why"
 		w.trouble = trouble{Finding: incident.Finding{Source: wire.SourceReceiver, Text: text, Warning: !broken}}
 	case since != nil && time.Since(*since) >= pingGrace:
-		broken := w.retried && isRefused(w.result) || time.Since(*since) >= brokenAfter || isCritical
+		refusedTwice := w.retried && isRefused(w.result)
+		broken := refusedTwice || time.Since(*since) >= brokenAfter || isCritical
 		w.trouble = trouble{Finding: incident.Finding{Source: wire.SourceReceiver, Text: "is failing: " + words.Line(w.result.Error(), maxReason), Warning: !broken}}
 	case isPartial:
 		text := "misses recipients: " + words.Line(partial.Reason, maxReason)
