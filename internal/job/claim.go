@@ -34,7 +34,8 @@ func (j *Job) claim(start *Report) error {
 	busy := j.newest(j.blocksOnce)
 	other := cmp.Or(busy, j.newest(func(r *run) bool { return r == holder || r.Result == wire.RunOK }), &run{})
 	isUndone := other.Result == wire.RunFailed || other.Result == wire.RunStopped
-	repeats := start.RetryFailed && until == j.ClaimedUntil && isUndone && start.ID != other.ID
+	isRetry := until == j.ClaimedUntil && start.ID != other.ID
+	repeats := start.RetryFailed && isRetry && isUndone
 	if busy == nil && (!taken || repeats) {
 		j.Claimed, j.ClaimedUntil, j.ClaimedBy = t.Schedule, until, start.ID
 		return nil
@@ -59,7 +60,8 @@ func (j *Job) claimEnd(schedules []*schedule, at time.Time) wire.Time {
 // blocksOnce reports whether a run may still be at work, so that no run with Once starts.
 func (j *Job) blocksOnce(r *run) bool {
 	holdsClaim := r.ID != "" && r.ID == j.ClaimedBy
-	mayLive := r.isRunning() || holdsClaim && (r.Result == wire.RunUnknown || j.isHungBySilence(r))
+	isGivenUp := r.Result == wire.RunUnknown || j.isHungBySilence(r)
+	mayLive := r.isRunning() || holdsClaim && isGivenUp
 	return mayLive && j.hangsAt(r) > j.now
 }
 
@@ -87,7 +89,8 @@ func (j *Job) refuseClaim(start *Report, other *run, sameTime bool) *wire.Proble
 		failed := j.newest((*run).hasFailedOrHung)
 		p.Retry = late && sameHost || failed != nil && j.dueAfterEarlyRun(failed.began()) == j.ClaimedUntil
 	case wire.RunRunning: // a skipped start is silent while the other run sends heartbeats
-		p.Retry = late && (sameTime && sameHost || j.hasMissedHeartbeat(other))
+		isRepeated := sameTime && sameHost
+		p.Retry = late && (isRepeated || j.hasMissedHeartbeat(other))
 	default:
 		p.Retry = other.Result != ""
 	}

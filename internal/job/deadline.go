@@ -103,7 +103,8 @@ func (j *Job) hangsAt(r *run) wire.Time {
 // a grace extends a TTL, so a wrapped run may use the rest of both.
 func (j *Job) hasOnlyForeignGrace() bool {
 	t := j.timing()
-	return t.TTLMS > 0 && t.GraceMS > 0 && t.MaxDurationMS == 0 && j.Own.GraceMS == 0
+	isForeign := t.GraceMS > 0 && j.Own.GraceMS == 0
+	return isForeign && t.TTLMS > 0 && t.MaxDurationMS == 0
 }
 
 // markHung records that a run has taken too long.

@@ -70,6 +70,7 @@ func (j *Job) beat(r *run, mayFallSilent bool) {
 	}
 	j.hear(r, mayFallSilent)
 
+	wasCleared := r.isStuck() && r.Standing == cleared
 	switch {
 	case j.isHungBySilence(r):
 		for _, later := range j.Runs[:slices.Index(j.Runs, r)] {
@@ -78,9 +79,9 @@ func (j *Job) beat(r *run, mayFallSilent bool) {
 			}
 		}
 		j.revive(r)
-	case wasFreed, r.Result == wire.RunUnknown, r.isStuck() && r.Standing == cleared && !j.inTrouble() && !j.IsPaused():
+	case wasFreed, r.Result == wire.RunUnknown, wasCleared && !j.inTrouble() && !j.IsPaused():
 		j.revive(r)
-	case r.isStuck() && r.Standing == cleared && j.inTrouble():
+	case wasCleared && j.inTrouble():
 		j.count(r)
 	case r.Overtaken:
 		r.Overtaken = false

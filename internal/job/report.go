@@ -34,7 +34,13 @@ func (r *Report) isHeartbeat() bool { return r.Heartbeat || r.Alive }
 // isWrapped reports whether only a wrapper, which knows how long its run has taken, sends such a report.
 func (r *Report) isWrapped() bool { return r.isHeartbeat() || r.Stopped }
 
-func (r *Report) isSuccess() bool { return !r.Start && !r.Log && !r.Stopped && !r.Ping.Failed }
+func (r *Report) isResult() bool { return !r.Start && !r.Log && !r.Stopped }
+
+// refutesFailure reports whether the run of a report cannot have failed before it.
+func (r *Report) refutesFailure() bool {
+	isSuccess := r.isResult() && !r.Ping.Failed
+	return !r.Once && (r.isHeartbeat() || isSuccess)
+}
 
 // Report applies a report. Its error is a *wire.Problem. maxTTL limits a changed timing.
 func (j *Job) Report(r Report, maxTTL time.Duration) error {
@@ -44,10 +50,11 @@ func (j *Job) Report(r Report, maxTTL time.Duration) error {
 	}
 	defer j.nameHost(r.ID, hostIn(r.Ping.Meta.Set))
 	run := j.runFor(&r)
-	if run != nil && run.Guessed && !r.Once && (r.isHeartbeat() || r.isSuccess()) {
+	if run != nil && run.Guessed && r.refutesFailure() {
 		j.detachFailure(run)
 	}
-	if r.isHeartbeat() && run != nil && (!r.Once || run.isRunning()) { // the parameters of an old run must not undo those of a newer one
+	isKnown := run != nil && (!r.Once || run.isRunning())
+	if r.isHeartbeat() && isKnown { // the parameters of an old run must not undo those of a newer one
 		j.beat(run, r.Alive)
 		return nil
 	}
@@ -204,7 +211,8 @@ func (j *Job) begin(r *Report) *run {
 // the result would restore it, so a frequent job would fill the history with events.
 func (j *Job) leaseSuits(r *Report) bool {
 	sameHost := hostIn(j.leaseMeta) == cmp.Or(hostIn(r.Ping.Meta.Set), r.Host)
-	return r.isWrapped() && j.Leased && j.deadline() == j.Deadline && sameHost
+	sameDeadline := j.Leased && j.deadline() == j.Deadline
+	return r.isWrapped() && sameDeadline && sameHost
 }
 
 func (j *Job) end(r *Report, run *run) {

@@ -30,8 +30,8 @@ func (j *Job) stop(r *Report, run *run) error {
 		return nil
 	}
 
-	run.Result, run.Reason, run.EndedAt = wire.RunStopped, "", j.now
-	run.DurationMS = r.DurationMS
+	run.Result, run.Reason = wire.RunStopped, ""
+	run.EndedAt, run.DurationMS = j.now, r.DurationMS
 	if r.ID != run.ID {
 		run.Reason = freedReason
 	}

@@ -93,7 +93,8 @@ func (s *Sweeper) collect(now int64) (commands []*registry.WriteJob, findings []
 			}
 			runtime.Gosched() // renewals go first
 		}
-		if known[who] = last; last.found != nil {
+		known[who] = last
+		if last.found != nil {
 			findings = append(findings, *last.found)
 		}
 	}

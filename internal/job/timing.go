@@ -21,7 +21,7 @@ type TimingChange struct {
 
 // IsZero reports whether the change keeps the whole timing.
 func (c TimingChange) IsZero() bool {
-	return c.Schedule == nil && c.TZ == nil && c.GraceMS == nil && c.MaxDurationMS == nil
+	return cmp.Or(c.Schedule, c.TZ) == nil && cmp.Or(c.GraceMS, c.MaxDurationMS) == nil
 }
 
 // applyTo returns the changed timing. A TTL, unless it is 0, replaces a schedule, and a schedule a TTL.

@@ -31,7 +31,8 @@ func (j *Job) warning() warning {
 
 // isSilent reports whether the heartbeats of a run have stopped, and the job still waits for its result.
 func (j *Job) isSilent(r *run) bool {
-	return r.SilentSince != 0 && (r.isRunning() || r.Result == wire.RunUnknown && j.blocksOnce(r))
+	isAwaited := r.isRunning() || r.Result == wire.RunUnknown && j.blocksOnce(r)
+	return r.SilentSince != 0 && isAwaited
 }
 
 func (j *Job) warnOfSilence(r *run) warning {
@@ -42,7 +43,7 @@ func (j *Job) warnOfSilence(r *run) warning {
 		w.text += advice
 		w.changesAt = j.hangsAt(r)
 	} else {
-		w.text += "; it counts as hung at " + j.format(j.hangsAt(r))
+		w.text += "; it counts as hung at " + j.format(max(j.hangsAt(r), r.GraceEnd))
 	}
 	return w
 }

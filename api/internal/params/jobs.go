@@ -95,8 +95,10 @@ func (f *Members) RunReport(failed bool) wire.RunReport {
 		f.Fail(retryFailed, "needs once; without that, nothing keeps a retry from running")
 	case r.Heartbeat && (r.ID == "" || failed):
 		f.Fail(heartbeat, "needs the id of its run, and excludes exit and failed")
-	case r.Alive && (r.ID == "" || failed || r.Heartbeat):
-		f.Fail(alive, "needs the id of its run, and excludes exit, failed and heartbeat")
+	case r.Alive && r.Heartbeat:
+		f.Fail(alive, "excludes heartbeat: want one of them")
+	case r.Alive && (r.ID == "" || failed):
+		f.Fail(alive, "needs the id of its run, and excludes exit and failed")
 	case r.Stopped && (r.Start || failed):
 		f.Fail(stopped, "ends a run that has not failed: leave out start, heartbeat, alive, exit and failed")
 	case r.Start && failed:

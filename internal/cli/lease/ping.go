@@ -145,14 +145,17 @@ func (c *pingCommand) run(cmd *cobra.Command, args []string) (err error) {
 }
 
 func (c *pingCommand) checkFlags(cmd *cobra.Command, hasJob bool) error {
-	switch hasExit := cmd.Flags().Changed("exit"); {
+	hasExit := cmd.Flags().Changed("exit")
+	hasOutcome := hasJob || hasExit || c.ping.Failed
+
+	switch {
 	case hasJob && (hasExit || c.ping.Failed), hasExit && c.ping.Failed:
 		return exit.Usagef("--failed, --exit and CMD each say how the job ended: want one of them")
-	case c.ping.Reason != "" && !hasJob && !hasExit && !c.ping.Failed:
+	case c.ping.Reason != "" && !hasOutcome:
 		return exit.Usagef("--reason explains a failure: add --failed or --exit")
 	case c.start && (hasExit || c.ping.Failed):
 		return exit.Usagef("--start excludes --failed and --exit: report the end with another ping")
-	case c.stopped && (hasJob || hasExit || c.ping.Failed || c.start):
+	case c.stopped && (hasOutcome || c.start):
 		return exit.Usagef("--stopped excludes --start, --failed, --exit and CMD")
 	case !hasJob && (c.once || c.keepOutput || c.heartbeat):
 		return exit.Usagef("--once, --heartbeat and --keep-output need a command: add -- CMD")

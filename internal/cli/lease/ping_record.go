@@ -85,12 +85,13 @@ func isRefusedForGood(err error) bool {
 // dropTiming leaves out the parameters that need a record of the job, and reports whether there were any.
 func (c *pingCommand) dropTiming() bool {
 	p := &c.ping
-	had := p.Schedule != "" || p.TZ != "" || p.Grace != 0 || p.MaxDuration != 0 || p.AwaitRetry
+	hadSchedule := p.Schedule != "" || p.TZ != ""
+	hadLimits := p.Grace != 0 || p.MaxDuration != 0 || p.AwaitRetry
 
 	p.Schedule, p.TZ = "", ""
 	p.Grace, p.MaxDuration = 0, 0
 	p.AwaitRetry = false
-	return had
+	return hadSchedule || hadLimits
 }
 
 // dropOption leaves out a parameter that the cluster has refused, and reports whether a run can do without it.
