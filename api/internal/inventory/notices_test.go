@@ -151,7 +151,7 @@ func TestCheckInTheCatalogIsANotice(t *testing.T) {
 		"dead machine":   {[]catalog.Check{warning}, []catalog.Check{warning}, "20s; expire agent:db1; dismiss", allIsWell, ""},
 		"stopped agent":  {[]catalog.Check{warning}, nil, "leave agent:db1", noIncident + "1 machine is stopped", ""},
 		"displaced id":   {nil, []catalog.Check{warning}, "serve a web", allIsWell, ""},
-		"beside trouble": {[]catalog.Check{warning}, nil, "20s; fail b", "warning: Service web is degraded", "machine db1: its check disk warns: 91 % used"},
+		"beside trouble": {[]catalog.Check{warning}, nil, "1m; fail b", "warning: Service web is degraded; 1 more incident", "machine db1: its check disk warns: 91 % used"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)

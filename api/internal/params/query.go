@@ -62,7 +62,13 @@ type Query struct {
 // isRepeatable tells whether a parameter may be given more than once. Only a watch takes lists of
 // ids and owners.
 func isRepeatable(name string, known []string) bool {
-	return name == Tag || name == State || name == jobZone || (name == ID || name == Owner) && slices.Contains(known, LastEventID)
+	switch name {
+	case Tag, State, jobZone:
+		return true
+	case ID, Owner:
+		return slices.Contains(known, LastEventID)
+	}
+	return false
 }
 
 // holdsIDs tells whether a parameter's values are ids. A plus that the client did not
