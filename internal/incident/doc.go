@@ -13,8 +13,9 @@
 //  7. servers.go: servers and batch work
 //
 // policy.go says how services, locks, machines, jobs, devices and nodes differ under these rules. The special cases
-// of the manual are in start.go (failed starts), finish.go (successes and retirements), reboot.go, reprieve.go (a run missed during a
-// silence), requests.go (per-request locks), nodes.go, finding.go and mail.go.
+// of the manual are in start.go (failed starts), finish.go (successes and retirements), takeover.go, kill.go,
+// shutdown.go, reboot.go, reprieve.go (a run missed during a silence), requests.go (per-request locks), nodes.go,
+// finding.go, warns.go and mail.go.
 //
 // # The way of a change
 //

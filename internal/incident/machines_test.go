@@ -16,7 +16,7 @@ import (
 
 // runOnHosts plays a script with and without failovers. Besides the steps of player, it has these:
 //
-//	runs web-1 db1     rollcall run registers an id on a host
+//	runs web-1 db1     rollcall run registers an id on a host; listens gives it a port
 //	hosts n1 db1       the agent n1 starts on a host
 //	stuck web-1 db1    it reports that the id has never passed its check; unstuck and stopped end that
 //	says TEXT          the only incident has this summary
@@ -45,6 +45,10 @@ func (p *player) playOnHost(step string) {
 	switch args[0] {
 	case "runs":
 		p.Register(args[1], onHost(serviceOf(args[1])))
+	case "listens":
+		spec := onHost(serviceOf(args[1]))
+		spec.Port = 80
+		p.Register(args[1], spec)
 	case "hosts":
 		p.Register(catalog.MachineID(args[1]), onHost(catalog.AgentService))
 	case "succeeds", "fails", "starts", "vanishes":

@@ -5,7 +5,6 @@ import (
 	"strconv"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
@@ -21,7 +20,7 @@ import (
 type stop struct {
 	Server Failure `json:"server"` // as the incident lists it after the grace period
 	At     int64   `json:"at"`     // by the engine's clock
-	// WithAgent says that the server's agent has stopped cleanly too, as in a reboot. That is only a warning.
+	// WithAgent says that the agent of the server's machine has stopped cleanly too, as in a reboot. That is only a warning.
 	WithAgent bool `json:"with_agent,omitempty"`
 }
 
@@ -69,28 +68,6 @@ func (s *subject) noteStop(t *transition) {
 	e.capacity.account(s)
 }
 
-// noteAgentStop remembers the clean stop of an agent.
-func (e *Engine) noteAgentStop(c *Change) {
-	if c.End == Left && machineOf(c.ID) != "" {
-		e.agentsStopped.put(c.NS, c.ID, e.now, e.now)
-	}
-}
-
-// followAgentStop finds out whether the agent of the last server has stopped with it, or within the grace period.
-func (s *subject) followAgentStop() {
-	r := s.record
-	if r.stop == nil || r.stop.WithAgent || !r.isOnlyShortage() {
-		return
-	}
-
-	agent := catalog.MachineID(r.stop.Server.Machine)
-	if s.engine.agentsStopped.get(s.ns, agent) >= r.stop.At {
-		withAgent := *r.stop
-		withAgent.WithAgent = true
-		r.stop = &withAgent
-	}
-}
-
 // isStopped reports whether the service is expected only because its last server was stopped.
 func (s *subject) isStopped() bool { return s.record != nil && s.record.stop != nil && !s.isExpected() }
 
@@ -103,7 +80,7 @@ func (s *subject) requiresServer() bool {
 func (s *subject) listStop() {
 	l := loss{Failure: s.record.stop.Server}
 	if s.record.stop.WithAgent {
-		l.Text += ", with its agent"
+		l.Text += ", with the agent of its machine"
 	}
 	s.list(&l)
 }

@@ -80,6 +80,24 @@ func TestLastServerLeavesWithItsAgent(t *testing.T) {
 	}
 }
 
+func TestLastServerOfAHostLeavesAroundItsAgent(t *testing.T) {
+	const (
+		one    = "hosts n1 db1; listens pg-1 db1; 5m; "
+		warned = "31s; news: pg-1 missing; 1h; paged:"
+		paged  = "31s; paged: service pg"
+	)
+	for name, script := range map[string]string{
+		"just before it":         one + "leave pg-1; 2s; leave agent:n1; " + warned,
+		"after it":               one + "leave agent:n1; 90s; leave pg-1; " + warned,
+		"after a quick reboot":   one + "leave agent:n1; 5s; leave pg-1; 20s; hosts n1 db1; " + warned,
+		"long after it":          one + "leave agent:n1; 3m; leave pg-1; " + paged,
+		"after its restart":      one + "leave agent:n1; 5s; hosts n1 db1; 5s; leave pg-1; " + paged,
+		"beside another's agent": one + "hosts n2 db2; leave pg-1 agent:n2; " + paged,
+	} {
+		t.Run(name, func(t *testing.T) { runOnHosts(t, script) })
+	}
+}
+
 func TestInstanceThatItsFileHasLostIsRetired(t *testing.T) {
 	const (
 		one   = "agent db1; serves db1 pg-1; 5m; "

@@ -173,7 +173,10 @@ func (c *clause) joint(previous *clause) string {
 }
 
 // pluralVerbs turns what is said of one thing, after a space, into what is said of several.
-var pluralVerbs = strings.NewReplacer(" is ", " are ", " was ", " were ", " has ", " have ", " keeps ", " keep ")
+var pluralVerbs = strings.NewReplacer(
+	" is ", " are ", " was ", " were ", " has ", " have ",
+	" keeps ", " keep ", " warns", " warn", " passes ", " pass ", " runs", " run",
+)
 
 // phrase returns words such as "jobs audit and backup are late", and whether they name all things.
 func (c *clause) phrase() (text string, whole bool) {

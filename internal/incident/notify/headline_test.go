@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
+	"github.com/rollcall/rollcall/internal/lib/thing"
 )
 
 // put registers a lease, and expire ends it.
@@ -39,6 +40,17 @@ func TestHeadlineLeadsWithThingsAndTheirStates(t *testing.T) {
 		w.register("agent:db1", "postgres@db1", "redis@db1")
 		w.checkContains(w.expect(soon, "machine db1 is up again; postgres and redis are up again"), "machine db1 is up again after 4m", "#/machines/db1?")
 	})
+}
+
+func TestHeadlineOfSeveralChecksIsAPlural(t *testing.T) {
+	for says, want := range map[string]string{"warns": "warn", "passes again": "pass again", "no longer runs": "no longer run"} {
+		c := clause{item: new(item), names: []string{"a", "b"}}
+		c.about.Kind, c.says = thing.Check, says
+
+		if got, _ := c.phrase(); got != "checks of a and b "+want {
+			t.Errorf("got %q, want %q", got, "checks of a and b "+want)
+		}
+	}
 }
 
 func TestEachKindHasItsNameStateAndPage(t *testing.T) {
