@@ -43,7 +43,7 @@ var flagTopics = map[string][]topic{
 		{commonFlags, "schedule tz ttl grace service"},
 		{"Watching a run", "keep-output heartbeat max-duration start"},
 		{"Reporting a failure", "failed exit reason await-retry"},
-		{"Several machines and retries", "once retry-failed wait"},
+		{"Several machines and retries", "once retry-failed stopped wait"},
 		{"Describing the job", "tag meta address"},
 	},
 	"watch": {

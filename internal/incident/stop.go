@@ -68,6 +68,13 @@ func (s *subject) noteStop(t *transition) {
 	e.capacity.account(s)
 }
 
+// forgetDeclaredStop retires a stopped service whose expectation was deleted since its last evaluation.
+func (s *subject) forgetDeclaredStop() {
+	if r := s.record; r.counts.declared && !s.isExpected() {
+		r.stop = nil
+	}
+}
+
 // isStopped reports whether the service is expected only because its last server was stopped.
 func (s *subject) isStopped() bool { return s.record != nil && s.record.stop != nil && !s.isExpected() }
 

@@ -47,6 +47,10 @@ func TestServiceStaysExpected(t *testing.T) {
 		"a dismissal retires the service": stopped + `dismiss; 1s; paged: service web dismissed; 1h; paged:; open:`,
 		"until it runs again":             stopped + `dismiss; 1h; paged: service web dismissed; server web-2; 1m; leave web-2; 31s; paged: service web`,
 		"a minimum of 0 ends the outage":  stopped + `expect service web min=0; 1s; paged: service web withdrawn; open:`,
+		"so does the deletion of an expectation": one + `expect service web min=1; leave web-1; 31s; paged: service web
+			withdraw service web; 1s; paged: service web withdrawn; 1h; open:`,
+		"also within the grace":           one + `expect service web min=1; leave web-1; 5s; open:; withdraw service web; ` + quiet,
+		"but not its change":              one + `up web-worker; expect service web min=1; leave web-1; 5s; expect service web min=1 grace=1m; 1m; paged: service web`,
 		"so does a later success":         stopped + `finish web-2; 2s; paged: service web finished; 1h; open:`,
 		"a stop after that is news again": stopped + `server web-2 web-3; finish web-2; leave web-3; 1h; open: service web missing 0/1`,
 
@@ -129,6 +133,18 @@ func TestStoppedServiceSaysHowToEndItsIncident(t *testing.T) {
 		"If it scales to zero, say so (rollcall expect service web --min 0).", in.ID)
 	if in.Advice != want {
 		t.Errorf("got the advice %q, want %q", in.Advice, want)
+	}
+}
+
+func TestEndOfAStopNamesTheDeclaration(t *testing.T) {
+	for script, want := range map[string]string{
+		"expect service web min=0":                           "was declared to scale to zero",
+		"expect service web min=1; 1s; withdraw service web": "is no longer expected",
+	} {
+		p := newPlayer(t, "server web-1; 1m; leave web-1; 31s; "+script)
+		if got := p.Snapshot().Ended[0].Ending(); got != want {
+			t.Errorf("%s: got %q, want %q", script, got, want)
+		}
 	}
 }
 

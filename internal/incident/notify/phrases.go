@@ -186,7 +186,13 @@ func describeReturn(in *incident.Incident, f *incident.Failure) string {
 	if !in.HasMembers() || isOnlyTrouble {
 		since = in.Since
 	}
-	after := func(t wire.Time) string { return " after " + words.Milliseconds(int64(max(0, f.BackAt-t))) }
+	after := func(t wire.Time) string {
+		const instantMS = 10 // a kill is noticed when its id is back already
+		if f.BackAt-t < instantMS {
+			return ""
+		}
+		return " after " + words.Milliseconds(int64(f.BackAt-t))
+	}
 	stable := " and has been stable for " + words.Duration(incident.FlapHold)
 
 	switch held := in.HadToLast(f); {
