@@ -77,6 +77,8 @@ const (
 
 	ReliableMailRules = 7 // the mail of programs and devices is retried, ordered and kept; Discard, Nack.GiveUp and Nack.Unordered
 
+	AlertRules = 7 // incidents about stopped services and checks that warn, which an earlier leader would not keep or end
+
 	keptHostRules = 7 // a Patch that replaces the meta keeps the host, see keepHost
 )
 

@@ -113,11 +113,8 @@ func (e *Engine) ApplyKill(k *Kill) {
 	own := e.subjects[k.key()]
 	expected := own != nil && own.isExpected()
 
-	group, isMember := groupOf(c.NS, c.ID, c.Before)
-	if isMember {
-		e.subject(group).followKill(k, !expected)
-	}
-	if isMember && !expected {
+	if group, isMember := groupOf(c.NS, c.ID, c.Before); isMember && !expected {
+		e.subject(group).followKill(k)
 		return
 	}
 
@@ -125,57 +122,19 @@ func (e *Engine) ApplyKill(k *Kill) {
 		own = e.subject(k.key())
 		own.members.instances.add(1, k.at)
 	}
-	own.followKill(k, true)
+	own.followKill(k)
 }
 
-// followKill treats a kill as a crash at the time of its takeover, after which the id was back at once. If charged is
-// false, the failure is another subject's.
-func (s *subject) followKill(k *Kill, charged bool) {
+// followKill adds a failure after which the id was back at once. It leaves the subject steady, because a rolling
+// deploy of a program that does not leave looks the same. Only a loop of takeovers can page.
+func (s *subject) followKill(k *Kill) {
 	c := &k.change
 	t := &transition{change: *c, before: c.Before, after: c.After, cause: wire.IncidentDied}
 	s.learn(t)
-	had := s.sizeAt(&c.Before, k.at-1)
-	s.steadiness.forgetFailuresIfSteady(s, &c.Before, k.at)
+	s.failByEnd(t, s.sizeAt(&c.Before, k.at-1))
 
-	// The hindsight of rule 2 reaches no further back than the grant.
-	since := max(k.at-s.steadyMS(), s.engine.clockAt(c.Before.GrantedAt))
-	since = min(since, k.at-1)
-	s.members.instances.lowerBetween(since, k.at)
-	if c.Before.isServer() && s.policy().hasServers {
-		s.members.servers.lowerBetween(since, k.at)
-	}
-
-	if charged {
-		s.steadiness.addFailure(s, k.at)
-		s.failByEnd(t, had)
-	}
-	if charged && s.record != nil {
+	if s.record != nil {
 		s.record.warning.followReturn(s, c, &c.After)
 	}
 	s.touch()
-}
-
-// lowerBetween removes a member from the history, from one time until just before a later one.
-func (h *headcount) lowerBetween(from, to int64) {
-	first := h.pointAt(from)
-	end := h.pointAt(to)
-	for i := first; i < end; i++ {
-		h.points[i].n = max(0, h.points[i].n-1)
-	}
-	h.trim()
-}
-
-// pointAt returns the index of the point at a time, which it inserts if need be. It is never the first point, which
-// also stands for all earlier times.
-func (h *headcount) pointAt(at int64) int {
-	n := h.at(at)
-	if h.indexAfter(at-1) == 0 {
-		h.points = slices.Insert(h.points, 0, point{at - 1, h.at(at - 1)})
-	}
-
-	i := h.indexAfter(at - 1)
-	if i == len(h.points) || h.points[i].at != at {
-		h.points = slices.Insert(h.points, i, point{at, n})
-	}
-	return i
 }

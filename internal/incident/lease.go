@@ -84,7 +84,8 @@ type Details struct {
 	LockName   string // from lockname.MetaKey in its meta
 	Machine    string // on which it runs; Engine.Locate sets it, and Apply calls that
 
-	Exit catalog.Exit // from catalog.MetaExit in its meta
+	Exit        catalog.Exit // from catalog.MetaExit in its meta
+	FromCatalog bool         // see catalog.IsMarked
 
 	Epoch    uint64 // of a lease that has ended
 	TTLMS    int64

@@ -1,13 +1,13 @@
 package incident_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident"
-	"github.com/rollcall/rollcall/internal/tableid"
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -149,24 +149,39 @@ func TestEndOfAStopNamesTheDeclaration(t *testing.T) {
 }
 
 func TestServicesThatWereStoppedBeforeTheUpgradeStayQuiet(t *testing.T) {
-	p := newPlayer(t, "server old-1 new-1; 1m")
-
-	// The last release stores a cursor without the field, and has yet to evaluate the stop.
-	cursor := p.Snapshot().Cursor
-	cursor.StopsAfter = 0
-	value, err := json.Marshal(cursor)
-	if err != nil {
-		t.Fatal(err)
-	}
-	key := registry.IncidentKey{Table: tableid.Cursor, Name: "cursor"}
-	p.MustApply(&registry.WriteIncidents{Records: []registry.IncidentRecord{{Key: key, Value: string(value)}}})
-	p.play("leave old-1")
+	p := &player{World: incidenttest.NewWorldAt(t, registry.AlertRules-1, registry.DefaultRetention())}
+	p.playAll("server older-1 old-1 new-1; 1m; leave older-1; 1m")
+	p.play("leave old-1") // no leader has seen that
+	p.MustApply(&registry.SetRules{Level: registry.AlertRules})
 
 	p.FailOver()
 	p.Snapshot()
 	p.play("leave new-1")
 	p.FailOver()
 	p.playAll("1h; open: service new missing 0/1")
+}
+
+func TestConsulServiceWithoutAPortIsAWorker(t *testing.T) {
+	for script, want := range map[string]string{
+		"leave etl@db1":   "open:",
+		"leave web@db1":   "paged: service web",
+		"leave agent:db1": "news: web@db1 missing, etl@db1 missing; paged:",
+	} {
+		p := newPlayer(t, "agent db1")
+		for _, service := range []catalog.Service{{Service: "etl"}, {Service: "web", Port: 80}} {
+			spec := service.LeaseSpec("10.0.0.5")
+			spec.Parent = p.ChildOf("db1", "").Parent
+			p.Register(service.Service+"@db1", spec)
+		}
+		p.playAll("1m;" + script + "; 1m;" + want)
+	}
+}
+
+func TestServerMayRegisterAsWork(t *testing.T) {
+	p := newPlayer(t, "1m")
+	meta := []registry.Pair{{Key: catalog.MetaExit, Value: string(catalog.ExitFinished)}}
+	p.Register("etl-1", registry.Spec{Service: "etl", Port: 9100, Meta: meta})
+	p.playAll("1m; leave etl-1; 1h; news:; open:")
 }
 
 func TestStoppedServicesHaveALimitAndCrowdOutNoFailure(t *testing.T) {

@@ -126,6 +126,9 @@ func TestAKillWithAQuickRestartIsAFailure(t *testing.T) {
 		"a declared minimum does not page": `
 			server web-1 web-2; expect service web min=2; 1m; server web-1; 2m; paged:
 			news: web-1 died, web-1 back, service web recovered`,
+		"nor does a rolling deploy, or its rollback": `
+			server web-1 web-2 web-3; expect service web min=3; 1m;` +
+			rounds(2, "server web-1; 20s; server web-2; 20s; server web-3; 20s") + `1m; paged:`,
 		"it waits for the first check of the new holder": `
 			server web-1; 1m; booting web-1; 20s; news:; pass web-1; 5s; news: web-1 died, web-1 back, service web recovered`,
 		"a short stall only delays it": `
@@ -167,8 +170,9 @@ func TestTakeoversThatAreNoFailure(t *testing.T) {
 
 func TestLoopsOfTakeovers(t *testing.T) {
 	playTakeovers(t, map[string]string{
-		"kills page like crashes": `
-			server web-1; 1m; server web-1; 20s; server web-1; 20s; paged:; server web-1; paged: service web`,
+		"a loop pages from its third failure on": `
+			server web-1; 1m; server web-1; 20s; server web-1; 20s; server web-1; 20s; server web-1; 20s
+			paged:; server web-1; paged: service web`,
 		"a long TTL does not delay the page": `
 			ttl 2m; server web-1; 1m; server web-1; 20s; server web-1; 20s; server web-1; 20s; server web-1; 20s
 			paged:; server web-1; paged: service web`,

@@ -132,6 +132,11 @@ func (f *follower) stateCheckWarnings(now int64) {
 	}
 	maps.DeleteFunc(c.byID, func(_ leaseKey, w *warner) bool { return len(w.checks) == 0 })
 
+	if !f.hasAlertRules() {
+		c.dueAt = now // the level may rise at any time
+		return
+	}
+
 	sorting.Func(stated, func(a, b leaseKey) int {
 		return cmp.Or(cmp.Compare(c.byID[a].statedAt, c.byID[b].statedAt), cmp.Compare(a.ns, b.ns), cmp.Compare(a.id, b.id))
 	})

@@ -32,12 +32,15 @@ type checkedHost struct {
 	messages []string
 }
 
-func newCheckedHost(t *testing.T) *checkedHost {
+func newCheckedHost(t *testing.T) *checkedHost { return newCheckedHostAt(t, registry.LatestRules) }
+
+func newCheckedHostAt(t *testing.T, level uint32) *checkedHost {
 	const dawn = 1_795_000_000_000
 
 	h := &checkedHost{T: t, Store: replicatest.New(), term: 1, told: map[uint64]incident.Step{}}
+	h.Replica = registry.NewReplica("n1") // at level 0
 	h.Wall = dawn
-	h.apply(&registry.Serve{Term: 1, ClusterID: "c"}, &registry.SetRules{Level: registry.LatestRules, FirstRevision: registry.FirstRevision(dawn)})
+	h.apply(&registry.Serve{Term: 1, ClusterID: "c"}, &registry.SetRules{Level: level, FirstRevision: registry.FirstRevision(dawn)})
 
 	h.Advance(1000)
 	h.began = h.Wall
@@ -223,5 +226,21 @@ func TestANewLeaderGivesANewWarningItsWholeGracePeriod(t *testing.T) {
 
 	if want := []string{"151s check of db@nas warns: lags"}; !slices.Equal(h.messages, want) {
 		t.Errorf("got %q, want %q", h.messages, want)
+	}
+}
+
+// A leader of the last release would never end such an incident.
+func TestACheckThatWarnsWaitsForItsRulesLevel(t *testing.T) {
+	h := newCheckedHostAt(t, registry.AlertRules-1)
+	h.act([]string{"warning", "db@nas", "service:db", "lags"})
+	h.act([]string{"2m"})
+	if len(h.messages) > 0 {
+		t.Fatalf("got the messages %q, want none", h.messages)
+	}
+
+	h.apply(&registry.SetRules{Level: registry.AlertRules})
+	h.act([]string{"2s"})
+	if len(h.messages) != 1 {
+		t.Errorf("got the messages %q, want one", h.messages)
 	}
 }

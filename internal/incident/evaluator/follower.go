@@ -81,7 +81,7 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 	f.engine.Advance(0, wire.Time(offset), 0)
 	f.declare(stored, wire.Time(census.Wall), func(string, string) incident.State { return incident.Absent })
 	f.mark, f.revision = census.Mark, from.Revision
-	f.stopsAfter = cmp.Or(from.StopsAfter, lastRevision(census))
+	f.stopsAfter = from.StopsAfter
 	f.started, f.silences = false, calendar.Calendar{}
 	start := func() {
 		f.started = true
@@ -145,6 +145,10 @@ func (f *follower) catchUp() error {
 			}
 		}
 		if len(f.batch) < batchSize {
+			if f.stopsAfter == 0 && f.hasAlertRules() {
+				f.stopsAfter = max(f.revision, 1)
+			}
+
 			err := f.advance(now, wire.Time(now+offset))
 			if err == nil {
 				err = f.applyKills()
@@ -256,6 +260,7 @@ func (f *follower) detailsOf(p *Past, end incident.End) incident.Details {
 		Address: l.Spec.Address, Port: int(l.Spec.Port), Tags: l.Spec.Tags, Parent: l.Spec.Parent.ID, Quote: l.Spec.Check.Output, TTLMS: int64(l.TTL),
 		Host: hostOf(&l.Spec), LockName: l.Spec.MetaValue(lockname.MetaKey), Exit: catalog.Exit(l.Spec.MetaValue(catalog.MetaExit)),
 	}
+	d.FromCatalog = catalog.IsMarked(&l)
 	if ended != nil {
 		d.WithParent, d.TTLMS, d.SilentMS, d.Renewed = ended.WithParent, int64(ended.TTL), int64(ended.LastRenewalAgeMS), p.Renewed
 		d.Epoch, d.Replaced = ended.Epoch, replacedDetails(ended)
@@ -286,13 +291,25 @@ func (f *follower) isDevice(ns, id string) (owned bool) {
 	return owned
 }
 
+func (f *follower) hasAlertRules() (has bool) {
+	f.view(func(r *registry.Replica, _ time.Duration) { has = r.Rules() >= registry.AlertRules })
+	return has
+}
+
 // expectsReturn implements incident.Config.ExpectsReturn. A kept drain says that the server is out on purpose.
 func (f *follower) expectsReturn(c *incident.Change) bool {
+	if f.stopsAfter == 0 || f.revision < f.stopsAfter {
+		return false
+	}
+	if d := &c.Details; d.FromCatalog && d.Port == 0 && !d.WithParent { // a worker has its machine's address there
+		return false
+	}
+
 	var drained bool
 	f.view(func(r *registry.Replica, _ time.Duration) {
 		drained = r.KeepsDrain(c.NS, c.ID) || r.KeepsDrain(c.NS, c.Details.Parent)
 	})
-	return !drained && f.revision >= f.stopsAfter
+	return !drained
 }
 
 // membersOf implements incident.Config.Members.

@@ -35,14 +35,6 @@ func TakeCensus(view ledger.View) *registry.Census {
 	return c
 }
 
-// lastRevision returns the revision of the latest change that a census knows of.
-func lastRevision(c *registry.Census) uint64 {
-	if len(c.Events) == 0 {
-		return c.Base
-	}
-	return c.Events[len(c.Events)-1].Revision
-}
-
 // Past is a change, with the record that it was read from, if any.
 type Past struct {
 	registry.Change

@@ -31,8 +31,8 @@ type Cursor struct {
 	incident.Progress
 	Revision uint64 `json:"revision"`
 	Now      int64  `json:"now"` // cluster time
-	// StopsAfter is the revision after which a service stays expected when its last server is stopped. A cursor of
-	// format 6 has none, so that the services which were stopped before the upgrade stay quiet.
+	// StopsAfter is the revision after which a service stays expected when its last server is stopped. It is 0
+	// below registry.AlertRules, so the services that were stopped before the upgrade stay quiet.
 	StopsAfter uint64 `json:"stops_after,omitempty"`
 }
 
