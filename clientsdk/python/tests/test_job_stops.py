@@ -9,7 +9,7 @@ import pytest
 from harness import Exchange, eventually, python
 
 PRELUDE = """
-import asyncio, ctypes, time
+import asyncio, time
 rollcall._runs.START_WAIT = 30
 signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell ignores it in background jobs
 
@@ -24,24 +24,17 @@ def work_in_daemon():
     started.wait()
 """
 EXITS = "signal.signal(signal.{0}, lambda number, frame: sys.exit({1}))\nwork_until(signal.{0})"
-IN_C_CODE = """
-with client.job("a"):
-    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])  # so that it does not interrupt the call
-    ctypes.CDLL(None).system(f"kill {os.getpid()}; exec >&- 2>&-; while kill -0 $PPID; do sleep 0.1; done".encode())
-"""
 IN_TASK = """
 @client.job("a")
 async def work():
-    os.kill(os.getpid(), signal.{})
+    os.kill(os.getpid(), signal.SIGINT)
     await asyncio.sleep(100)
 asyncio.run(work())
 """
 ENDINGS = {  # the program, its status, and the result of its run
     "Ctrl-C": ("work_until(signal.SIGINT)", -signal.SIGINT, "stopped"),
-    "Ctrl-C in a task": (IN_TASK.format("SIGINT"), -signal.SIGINT, "stopped"),
-    "SIGTERM": ("work_until(signal.SIGTERM)", -signal.SIGTERM, "stopped"),
-    "SIGTERM in a task": (IN_TASK.format("SIGTERM"), -signal.SIGTERM, "stopped"),
-    "SIGTERM in C code": (IN_C_CODE, -signal.SIGTERM, "stopped"),
+    "Ctrl-C in a task": (IN_TASK, -signal.SIGINT, "stopped"),
+    "SIGTERM without a handler": ("work_until(signal.SIGTERM)", -signal.SIGTERM, "running"),
     "handler exits with 0": (EXITS.format("SIGTERM", 0), 0, "stopped"),
     "handler exits with 1": (EXITS.format("SIGTERM", 1), 1, "stopped"),
     "alarm exits with 1": (EXITS.format("SIGALRM", 1), 1, "failed"),
@@ -64,30 +57,11 @@ def test_end_of_the_process(api, ending):
     assert (api("jobs/a")["state"] == "failed") == (want == "failed")
 
 
-def test_block_leaves_no_handler_behind():
+def test_block_leaves_signals_to_the_program():
     assert python("""
-        import time
-        with client.job("a"), client.job("b"):
-            if os.fork() == 0:
-                os.kill(os.getpid(), signal.SIGTERM)
-            print(os.waitstatus_to_exitcode(os.wait()[1]))
-        while threading.active_count() > 2:
-            time.sleep(0.01)
-        print(signal.getsignal(signal.SIGTERM) is signal.SIG_DFL, signal.set_wakeup_fd(-1))
-    """) == [str(-signal.SIGTERM), "True -1"]
-
-
-def test_lease_of_a_child_keeps_its_handler_after_the_block(api):
-    python("""
-        import multiprocessing, time
-        def child():
-            with client.job("a"):
-                client.register("b")
-            os.kill(os.getpid(), signal.SIGTERM)
-            time.sleep(100)
-        multiprocessing.get_context("fork").Process(target=child).start()
-    """)
-    assert (results(api), api("leases/b")["certificate"]["cause"]) == (["ok"], "left")
+        with client.job("a"):
+            print(signal.getsignal(signal.SIGTERM) is signal.SIG_DFL, signal.set_wakeup_fd(-1))
+    """) == ["True -1"]
 
 
 @pytest.mark.parametrize(("during", "want"), [("start", "stopped"), ("work", "stopped"), ("end", "ok")])
@@ -122,18 +96,3 @@ def test_cancelled_task(proxy, proxied, api, during, want):
         proxy.once("runs", lose_response)
     asyncio.run(main())
     eventually(lambda: results(api) == [want])
-
-
-def test_sigterm_during_the_report_keeps_the_failure(proxy, api, monkeypatch):
-    monkeypatch.setenv("ROLLCALL_ADDR", proxy.address)
-    proxy.once("failed=true", Exchange.hang)
-    python(
-        """
-        send = rollcall._runs.Run._report_end
-        rollcall._runs.Run._report_end = lambda *args: os.kill(os.getpid(), signal.SIGTERM) or send(*args)
-        with client.job("a"):
-            1 / 0
-        """,
-        -signal.SIGTERM,
-    )
-    assert results(api) == ["failed"]

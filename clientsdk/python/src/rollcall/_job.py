@@ -7,7 +7,6 @@ import warnings
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar, cast
 
-from . import _sigterm
 from ._engine import Submission, run, run_async
 from ._runs import Job, Run, outcome_of
 
@@ -30,14 +29,12 @@ class JobReport:
             raise RuntimeError("job() serves one with block: ask the client for another")
         self._used = True
 
-        self._run, self._handling = Run(self._job), contextlib.ExitStack()
+        self._run = Run(self._job)
         try:
-            self._handling.enter_context(_sigterm.handled(True, long_work=True))
             yield self._run
         except BaseException as error:
-            with self._handling:
-                if self._note_end(error):  # no block follows, but the start may be recorded
-                    Submission(self._run.finish()).start()
+            if self._note_end(error):  # no block follows, but the start may be recorded
+                Submission(self._run.finish()).start()
             raise
 
     def __enter__(self) -> None:
@@ -45,18 +42,16 @@ class JobReport:
             run(starting.start(), owners=(self._job.cluster,))
 
     def __exit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
-        with self._handling:
-            if self._note_end(raised):
-                run(self._run.finish(), owners=(self._job.cluster,))
+        if self._note_end(raised):
+            run(self._run.finish(), owners=(self._job.cluster,))
 
     async def __aenter__(self) -> None:
         with self._starting() as starting:
             await run_async(starting.start(), owners=(self._job.cluster,))
 
     async def __aexit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
-        with self._handling:
-            if self._note_end(raised):
-                await run_async(self._run.finish(), owners=(self._job.cluster,))
+        if self._note_end(raised):
+            await run_async(self._run.finish(), owners=(self._job.cluster,))
 
     def _note_end(self, raised: BaseException | None) -> bool:
         """Give the run its outcome, and report whether that is left to send."""

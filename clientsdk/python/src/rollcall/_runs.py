@@ -209,28 +209,22 @@ def _why_taken(job: str, problem: dict[str, Any]) -> str:
 _unfinished: set[Run] = set()
 
 
-def finish_all(outcome: Outcome) -> None:
-    """Report the runs of a process that is about to end. A run that has an outcome keeps it."""
+def _finish_at_exit() -> None:
+    """Report the runs of daemon threads and of abandoned tasks. A run that has an outcome keeps it."""
     runs = [one for one in _unfinished.copy() if one.is_unfinished()]
     if not runs:
         return
 
+    finish_forks()
+    failure = exit_failure()
     for one in runs:
-        one.outcome = one.outcome or outcome
+        one.outcome = one.outcome or (STOPPED if failure is None else Outcome(failure))
 
     async def finish() -> None:
         await asyncio.gather(*(one.finish() for one in runs))
 
     with contextlib.suppress(TimeoutError, RuntimeError):
         run(finish(), STOP_WAIT, urgent=True)
-
-
-def _finish_at_exit() -> None:
-    """The exit ends the work of daemon threads and of abandoned tasks."""
-    if _unfinished:
-        finish_forks()
-        failure = exit_failure()
-        finish_all(STOPPED if failure is None else Outcome(failure))
 
 
 if HOOKS:

@@ -1,7 +1,7 @@
 """The client's handlers of SIGTERM. Only the main thread can install one, so other threads get none.
 
-Unless the program asks for a `drain_wait`, a handler only stands in for the default action: it ends the runs and
-leases, and then lets the signal kill the process.
+Unless the program asks for a `drain_wait`, a handler only stands in for the default action: it ends the leases,
+and then lets the signal kill the process.
 """
 
 import asyncio
@@ -16,34 +16,28 @@ from types import FrameType
 from ._engine import Submission, engine
 from ._exits import HOOKS, in_main_thread, in_multiprocessing_child
 from ._keeper import Keeper, keepers, leave_all
-from ._runs import STOPPED, finish_all
 
 _users = 0  # of `_stand_in`
-_for_good = False  # one of them is a lease in a child of multiprocessing, and stays
-_wakeup: tuple[int, int] | None = None  # the pipe of `_watch_from_thread`
+_wakeup: tuple[int, int] | None = None  # a pipe, in a child of multiprocessing
 _forking = threading.local()  # `blocked` is true in a thread that has blocked SIGTERM for a fork
 
 
 def prepare(keeper: Keeper) -> None:
     """Install the handler that a new lease needs, if any. The caller's thread calls this."""
-    global _for_good
     if keeper.drain_wait:
         _Delay.install()
-    elif "lock" not in keeper.body and not _for_good and in_multiprocessing_child() and _install():
-        _for_good = True
+    elif "lock" not in keeper.body and not _wakeup and in_multiprocessing_child() and _install():
         _watch_from_thread()  # a pool stops its workers with SIGTERM, also when all is well
 
 
 @contextlib.contextmanager
-def handled(needed: bool, long_work: bool = False) -> Iterator[None]:
-    """End the runs and leases if SIGTERM kills the process during the block. `long_work` may block in C code."""
-    pid, installed = os.getpid(), needed and _install()
+def handled(needed: bool) -> Iterator[None]:
+    """End the leases if SIGTERM kills the process during the block."""
+    installed = needed and _install()
     try:
-        if installed and long_work:
-            _watch_from_thread()
         yield
     finally:
-        if installed and pid == os.getpid():
+        if installed:
             _uninstall()
 
 
@@ -71,13 +65,8 @@ def _install() -> bool:
 def _uninstall() -> None:
     global _users
     _users = max(_users - 1, 0)
-    if _users or not in_main_thread():
-        return
-
-    if _is_installed():
+    if not _users and _is_installed() and in_main_thread():
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
-    if pipe := _unset_wakeup():
-        os.close(pipe[1])  # ends the thread, which closes the other end
 
 
 def _stand_in(signum: int, frame: FrameType | None) -> None:
@@ -87,7 +76,6 @@ def _stand_in(signum: int, frame: FrameType | None) -> None:
 
 def _die() -> None:
     try:
-        finish_all(STOPPED)
         leave_all(None)
     finally:
         if in_main_thread():
@@ -103,35 +91,18 @@ def _die() -> None:
 def _watch_from_thread() -> None:
     """React also while the main thread is blocked in C code and runs no handler, or a pool would wait for ever."""
     global _wakeup
-    if _wakeup:
-        return
-
-    reader, writer = os.pipe()
+    reader, writer = _wakeup = os.pipe()
     os.set_blocking(writer, False)
     if (other := signal.set_wakeup_fd(writer, warn_on_full_buffer=False)) != -1:
         signal.set_wakeup_fd(other)  # it wakes an event loop, which then runs the handler
-        os.close(reader)
-        os.close(writer)
         return
-    _wakeup = reader, writer
 
     def watch() -> None:
         while signals := os.read(reader, 64):
             if signal.SIGTERM in signals:
                 _stand_in(signal.SIGTERM, None)
-        os.close(reader)
 
-    with contextlib.suppress(RuntimeError):  # no thread can start, as in an exit handler
-        threading.Thread(target=watch, name="rollcall-sigterm", daemon=True).start()
-
-
-def _unset_wakeup() -> tuple[int, int] | None:
-    """Stop writing signals to the pipe, and return it."""
-    global _wakeup
-    pipe, _wakeup = _wakeup, None
-    if pipe and (other := signal.set_wakeup_fd(-1)) != pipe[1]:
-        signal.set_wakeup_fd(other)
-    return pipe
+    threading.Thread(target=watch, name="rollcall-sigterm", daemon=True).start()
 
 
 def _before_fork() -> None:
@@ -146,16 +117,19 @@ def _after_fork() -> None:
 
 
 def _in_child() -> None:
-    """Undo all of this, since a forked child has none of its parent's runs and leases."""
-    global _users, _for_good
+    """Undo all of this, since a forked child has none of its parent's leases."""
+    global _users, _wakeup
     if isinstance(handler := signal.getsignal(signal.SIGTERM), _Delay):
         signal.signal(signal.SIGTERM, handler.previous or signal.SIG_DFL)
     elif _is_installed():
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
-    for fd in _unset_wakeup() or ():
-        os.close(fd)
-    _users, _for_good = 0, False
+    if _wakeup:
+        if (other := signal.set_wakeup_fd(-1)) != _wakeup[1]:
+            signal.set_wakeup_fd(other)
+        for fd in _wakeup:
+            os.close(fd)
+    _users, _wakeup = 0, None
     _after_fork()
 
 
