@@ -22,6 +22,11 @@ def slow():
     while not os.path.exists("proceed"):
         time.sleep(0.01)
 """
+# Celery kills a child 0.1 s after SIGTERM, which a busy machine would spend before the report.
+KILLS_LATE = """
+import billiard.pool
+billiard.pool.TimeoutHandler._trywaitkill = lambda self, worker: worker.terminate()
+"""
 APP = f"""{SLOW}
 import rollcall
 client = rollcall.Client()
@@ -360,6 +365,17 @@ def test_celery(server, broker, hook, count):
         server.process.send_signal(signal.SIGHUP)
         server.await_listed(count, gone=ids)
     server.stop()
+
+
+def test_celery_hard_time_limit_fails_a_run(server, broker, api):
+    command = server.recipe("Celery", 'print("paying for", order)', 'client.job("a")(slow)()')
+    Path("tasks.py").write_text(SLOW + Path("tasks.py").read_text() + KILLS_LATE)
+    server.start(f"{command} --time-limit 2", outage=False)
+    server.await_listed(1)
+    send_task()
+
+    eventually(lambda: api("jobs/a").get("state") not in (None, "running"))
+    assert [run["result"] for run in api("jobs/a")["runs"]] == ["failed"]
 
 
 def test_celery_drains_while_it_finishes_a_task(server, broker, api):

@@ -1,4 +1,4 @@
-"""A run that was asked to stop is no failure."""
+"""A run that was asked to stop is no failure, but one that has hit a time limit is."""
 
 import asyncio
 import contextlib
@@ -6,7 +6,7 @@ import signal
 import threading
 
 import pytest
-from harness import Exchange, eventually, python
+from harness import eventually, python
 
 PRELUDE = """
 import asyncio, time
@@ -24,6 +24,14 @@ def work_in_daemon():
     started.wait()
 """
 EXITS = "signal.signal(signal.{0}, lambda number, frame: sys.exit({1}))\nwork_until(signal.{0})"
+TIME_LIMIT = """
+class TimeLimit(BaseException):
+    pass
+def expire(number, frame):
+    raise TimeLimit
+signal.signal(signal.SIGALRM, expire)
+work_until(signal.SIGALRM)
+"""
 IN_TASK = """
 @client.job("a")
 async def work():
@@ -38,6 +46,8 @@ ENDINGS = {  # the program, its status, and the result of its run
     "handler exits with 0": (EXITS.format("SIGTERM", 0), 0, "stopped"),
     "handler exits with 1": (EXITS.format("SIGTERM", 1), 1, "stopped"),
     "alarm exits with 1": (EXITS.format("SIGALRM", 1), 1, "failed"),
+    "time limit": (TIME_LIMIT, 1, "failed"),
+    "work exits with 143": ("with client.job('a'): sys.exit(143)", 143, "stopped"),
     "work exits with 0": ("with client.job('a'): sys.exit()", 0, "ok"),
     "exit beside a daemon": ("work_in_daemon()", 0, "stopped"),
     "crash beside a daemon": ("work_in_daemon(); 1 / 0", 1, "failed"),
@@ -55,6 +65,30 @@ def test_end_of_the_process(api, ending):
 
     assert results(api) == [want]
     assert (api("jobs/a")["state"] == "failed") == (want == "failed")
+
+
+class BaseExceptionGroup(BaseException):
+    """Stands in for the built-in class, which Python 3.10 lacks."""
+
+    def __init__(self, *exceptions):
+        self.exceptions = exceptions
+
+
+TrioCancelled = type("Cancelled", (BaseException,), {"__module__": "trio"})
+RAISED = {
+    "trio's cancellation": (TrioCancelled(), "stopped"),
+    "group of stops": (BaseExceptionGroup(TrioCancelled(), KeyboardInterrupt()), "stopped"),
+    "group with an error": (BaseExceptionGroup(TrioCancelled(), ValueError()), "failed"),
+    "unknown exception": (BaseException(), "failed"),
+}
+
+
+@pytest.mark.parametrize("name", RAISED)
+def test_only_a_known_stop_is_no_failure(client, api, name):
+    error, want = RAISED[name]
+    with pytest.raises(type(error)), client.job("a"):
+        raise error
+    assert results(api) == [want]
 
 
 def test_block_leaves_signals_to_the_program():

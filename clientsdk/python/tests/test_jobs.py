@@ -92,7 +92,7 @@ def test_result_outlasts_the_timeout(proxy, api):
     assert api("jobs/a")["state"] == "ok"
 
 
-@pytest.mark.parametrize("error", [KeyboardInterrupt, asyncio.CancelledError])
+@pytest.mark.parametrize("error", [KeyboardInterrupt, asyncio.CancelledError, BaseException])
 def test_interrupted_run_does_not_wait_for_the_cluster(proxy, error, caplog):
     proxy.faults[""] = Exchange.drop
     with rollcall.Client(proxy.address, timeout=0.02) as client:

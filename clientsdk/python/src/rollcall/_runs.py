@@ -16,8 +16,8 @@ from ._errors import LockedError, RollcallError, log
 from ._exits import HOOKS, exit_failure
 from ._host import host_name
 from ._lanes import Kind
-from ._reasons import failure_query
-from ._stops import failure_of, is_interruption
+from ._reasons import describe, failure_query
+from ._stops import is_error, stops_run
 
 HEARTBEAT_EVERY = 10.0
 START_WAIT = 1.0  # how long the cluster may delay the work, unless that needs its claim
@@ -67,14 +67,20 @@ class Job:
 class Outcome(NamedTuple):
     failure: str | None = None
     stopped: bool = False
+    aborted: bool = False  # as by a time limit, which must not wait for RESULT_WAIT
 
 
 STOPPED = Outcome(stopped=True)
 
 
 def outcome_of(raised: BaseException | None) -> Outcome:
-    failure = failure_of(raised)
-    return STOPPED if failure is None and is_interruption(raised) else Outcome(failure)
+    if stops_run(raised):
+        return STOPPED
+    if raised is None:
+        return Outcome()
+
+    aborted = not isinstance(raised, Exception | SystemExit)
+    return Outcome(describe(raised), aborted=aborted) if aborted or is_error(raised) else Outcome()
 
 
 class Run:
@@ -181,8 +187,10 @@ class Run:
         cluster = self.job.cluster
         if outcome.stopped or cluster.closed:  # unlike `call`, this works after a shutdown has closed the client
             await cluster.send(request, min(STOP_WAIT, cluster.timeout))
+        elif self.job.heartbeat and not outcome.aborted:
+            await cluster.call(request, max(RESULT_WAIT, cluster.timeout))
         else:
-            await cluster.call(request, max(RESULT_WAIT, cluster.timeout) if self.job.heartbeat else None)
+            await cluster.call(request)
 
     def _duration(self) -> dict[str, Any]:
         return {"duration_ms": millis(now() - self._started)}

@@ -1,5 +1,6 @@
 """The one rule that tells a stop from a failure, for `with` blocks and for the end of a process."""
 
+import asyncio
 import inspect
 import itertools
 import signal
@@ -13,6 +14,7 @@ _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _STOP_STATUSES = [128 + number for number in _STOP_SIGNALS]  # by convention, the status after such a signal
 _RELOADERS = ("werkzeug._reloader", "django.utils.autoreload")
 _RELOAD_STATUS = 3  # their child exits with it to be started again
+_CELERY_CHILD = "billiard.common"  # has the handler of SIGTERM with which Celery enforces a hard time limit
 
 
 def is_stop(error: BaseException | None, callers: Sequence[FrameType] = ()) -> bool:
@@ -48,6 +50,20 @@ def is_interruption(error: BaseException | None) -> bool:
     if isinstance(error, SystemExit) and _handled_signal(_frames(error)) is not None:
         return True
     return is_stop(error) or not isinstance(error, Exception | SystemExit | None)
+
+
+def stops_run(error: BaseException | None) -> bool:
+    """Report whether the exception that has ended a job's block is known to be a stop. A time limit is none."""
+    if is_named(error, "BaseExceptionGroup"):
+        return all(map(stops_run, error.exceptions))  # type: ignore[union-attr]
+
+    if isinstance(error, SystemExit):
+        if any(frame.f_globals.get("__name__") == _CELERY_CHILD for frame in _frames(error)):
+            return False
+        return is_interruption(error) and failure_of(error) is None
+
+    cancelled_by_trio = is_named(error, "Cancelled") and type(error).__module__ == "trio"
+    return isinstance(error, KeyboardInterrupt | asyncio.CancelledError) or cancelled_by_trio
 
 
 def _causes(error: BaseException | None) -> Iterator[BaseException]:
