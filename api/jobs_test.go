@@ -132,10 +132,11 @@ func TestInvalidRequestsAboutJobsNameTheField(t *testing.T) {
 			`{"start":true,"once":true}`: "once", `{"id":"a","start":true,"once":true}`: "once",
 			`{"retry_failed":true}`: "retry_failed", `{"heartbeat":true}`: "heartbeat",
 			`{"alive":true}`: "alive", `{"id":"a","alive":true,"heartbeat":true}`: "alive",
-			`{"id":"a","alive":true,"stopped":true}`: "stopped", `{"stopped":true}`: "stopped",
+			`{"id":"a","alive":true,"stopped":true}`: "stopped",
 		} {
 			g.report("", body).invalid(field)
 		}
+		g.report("", `{"stopped":true}`).refuses(wire.CodeNotFound)
 		g.report("exit=1", `{"start":true}`).invalid("start")
 		g.report("exit=1", `{"id":"a","stopped":true}`).invalid("stopped")
 		for rest, field := range map[string]string{

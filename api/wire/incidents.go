@@ -60,7 +60,7 @@ type Incident struct {
 	Service string  `json:"service,omitempty"` // the subject, or the service that it belongs to
 	Cause   string  `json:"cause"`             // of its beginning; it never changes
 	Summary string  `json:"summary"`           // one sentence: what is wrong, or how it ended
-	// Advice names the commands that end the incident, if its service was stopped on purpose.
+	// Advice names the commands that end the incident of a stopped service, or that free a blocked job.
 	Advice string `json:"advice,omitempty"`
 
 	// Thing is the subject as PathThings lists it.
@@ -93,7 +93,9 @@ type Incident struct {
 }
 
 // IsStop reports whether the incident is about a service that has had no server since its last one was stopped.
-func (in *Incident) IsStop() bool { return in.Advice != "" && len(in.Failures) > 0 }
+func (in *Incident) IsStop() bool {
+	return in.Subject.Kind == SubjectService && in.Advice != "" && len(in.Failures) > 0
+}
 
 // IncidentMailbox counts the messages in trouble of one id, or of an owner with that name.
 type IncidentMailbox struct {

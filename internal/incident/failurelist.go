@@ -196,6 +196,7 @@ func (e *Engine) newFailure(c *Change, cause string) Failure {
 	f.Expired = c.Before.Pinged && c.End == Expired
 	f.Result = d.Run.Result
 	f.Output = lastLines(d.Run.Output)
+	f.Advice = d.Advice
 	if f.Result == wire.RunMissed {
 		f.Due = d.Run.StartedAt
 	}

@@ -13,6 +13,7 @@ type Finding struct {
 	Warning bool   `json:"warning,omitempty"` // or else it is critical
 	Partial bool   `json:"partial,omitempty"` // the receiver reaches some of its recipients
 	End     string `json:"end,omitempty"`     // how it has ended, if its source knows; see EndFinding
+	Topic   string `json:"topic,omitempty"`   // unlike a change of Text, a change of it is news
 	Checks  string `json:"checks,omitempty"`  // only with wire.SourceCheck; see CheckFinding
 	Mail    *Mail  `json:"mail,omitempty"`    // only with wire.SourceMail
 }
@@ -81,7 +82,8 @@ func (s *subject) showFinding() {
 		return
 	}
 
-	if f.Mail.hasNewsSince(r.finding.Mail) || f.hasNewChecks(&r.finding) {
+	hasNewTopic := r.finding.Topic != "" && f.Topic != r.finding.Topic
+	if hasNewTopic || f.Mail.hasNewsSince(r.finding.Mail) || f.hasNewChecks(&r.finding) {
 		r.news.noteRestated()
 	}
 

@@ -1,6 +1,7 @@
 package incident_test
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -100,6 +101,23 @@ func (c calendar) playStep(i int, step string) {
 			open := c.Snapshot().Open
 			check(len(open) > 0 && (open[0].Severity() == wire.SeverityCritical) == (verb == "pages"), open)
 		}
+	case "advises": // and no text that stays has the advice
+		in, j := c.Snapshot().Open[0], c.load().Wire(true)
+		check(strings.Contains(cmp.Or(in.Advice(), "nothing"), rest), in.Advice())
+		check(strings.Contains(cmp.Or(j.Warning, "nothing"), rest), j.Warning)
+
+		kept := in.Failures[0].Text + j.Runs[0].Reason
+		check(!strings.Contains(kept, "blocked"), kept)
+	case "reads": // the next change of the incident's reason
+		was := c.Snapshot().Open[0].Reason()
+		for range 30 {
+			if c.Snapshot().Open[0].Reason() == was {
+				c.step(100, 100)
+			}
+		}
+
+		reason := c.Snapshot().Open[0].Reason()
+		check(strings.HasPrefix(reason, rest), reason)
 	case "in":
 		zone := c.load().Wire(false).TZ
 		check(zone == rest, zone)

@@ -95,6 +95,7 @@ type Details struct {
 	Replaced *Details // of the old lease, if a takeover may be a kill; the others then describe the new one
 
 	Run    wire.Run // the recorded run of a job that has ended the lease, or zero
+	Advice string   // see Failure.Advice
 	Paused bool     // the lease has left because its job is paused
 	// ResumedStreak is 0 unless the end of a pause reports Run again. Then it is the job's number of bad runs in a row.
 	ResumedStreak int

@@ -102,8 +102,8 @@ func (in *Incident) IsStopped() bool { return in.Stop != nil && !in.Declared && 
 // stoppedWithAgent reports whether the incident is only a warning, because the last server has left with its agent.
 func (in *Incident) stoppedWithAgent() bool { return in.IsStopped() && in.Stop.WithAgent }
 
-// Advice names the two commands that end the incident of a service which was stopped on purpose. It is "" for any other.
-func (in *Incident) Advice() string {
+// adviseOnStop names the two commands that end the incident of a service which was stopped on purpose. It is "" for any other.
+func (in *Incident) adviseOnStop() string {
 	if !in.IsStopped() || !in.IsOpen() || in.Healthy > 0 {
 		return ""
 	}

@@ -4,6 +4,9 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/job"
 )
 
 // playJobScripts plays scripts about jobs. See calendar.play.
@@ -18,6 +21,7 @@ func playJobScripts(t *testing.T, scripts map[string]string) {
 func TestSilentRuns(t *testing.T) {
 	const (
 		killed  = `lives 1m cron=@daily max=2h id=a; silent 39s; warns has a silent run; `
+		paged   = `wins cron=@daily max=20m id=a beating; silent 39s; pages --once is blocked until; `
 		blocked = `wins cron=*/5_*_*_*_* max=20m id=a living; silent 39s; warns --once is blocked until 2026-11-18 12:20:00 UTC; `
 	)
 	playJobScripts(t, map[string]string{
@@ -28,16 +32,46 @@ func TestSilentRuns(t *testing.T) {
 		"is paused":                        killed + `5m; pause; says was paused; 5h`,
 		"outlasts a leader":                killed + `5m; outage 1m; 5m; ok id=a; says is ok again`,
 
-		"says how to free once":         `wins cron=@daily id=a living; silent 39s; warns rollcall ping backup --stopped`,
+		"says how to free once":         `wins cron=@daily id=a living; silent 39s; warns free it (rollcall ping backup --stopped)`,
 		"also with a page":              `wins cron=@daily id=a beating; silent 39s; pages rollcall ping backup --stopped`,
-		"is freed without a page":       blocked + `5m; loses id=b; stop; says was stopped; 4m; wins id=c; ok id=c; is ok ok stopped`,
+		"is freed without a page":       blocked + `5m; loses id=b; stop; says no longer has a silent run; 4m; wins id=c; ok id=c; is ok ok stopped`,
 		"a page is not healed that way": `wins cron=*/5_*_*_*_* id=a beating; silent 39s; pages no heartbeat; stop; 5m; wins id=b; is hung running hung`,
+		"the advice ends with a stop":   paged + `5m; advises --once is blocked; stop; 5s; advises nothing; nostop; is hung hung`,
+		"and with the block":            paged + `15m; advises --once is blocked; 5m; advises nothing`,
+		"and outlasts a leader":         paged + `outage 10s; 1m; advises --once is blocked; stop; outage 10s; 5s; advises nothing`,
+		"a freed job was never healthy": blocked + `5m; stop; reads its warning is over`,
 		"a living run is not freed":     `wins cron=@daily id=a living; nostop; is running running`,
-		"a freed run may return":        blocked + `5m; stop; says was stopped; lives 5m id=a; loses id=b; is running running`,
+		"a freed run may return":        blocked + `5m; stop; says no longer has a silent run; lives 5m id=a; loses id=b; is running running`,
 		"blocks after a run by hand":    `wins cron=@daily max=20m id=a living; ok id=h; silent 39s; warns --once is blocked; 19m10s; says is ok again`,
 
 		"an election is no silence": `lives 0s cron=@daily id=a; silent 35s; outage 10m; silent 25s; lives 1m id=a; is running running`,
 		"nor is a stall":            `lives 0s cron=@daily id=a; stall 50s; silent 20s; lives 1m id=a; is running running`,
+	})
+}
+
+func TestAlertAboutSeveralJobsSaysHowToFreeEach(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCalendar(t)
+		for _, id := range []string{"audit", "backup"} {
+			r, _ := parseReport("wins", []string{"cron=@daily", "id=a", "beating"})
+			r.Ping.NS, r.Ping.ID = ns, id
+
+			j := job.Load(c.View, ns, id)
+			if err := j.Report(r, wire.MaxPingTTL); err != nil {
+				t.Fatal(err)
+			}
+			c.MustApply(j.Command(wire.MaxPingTTL))
+		}
+
+		var texts string
+		for range 6 {
+			texts += c.until(c.Wall + 10*second)
+		}
+		for _, want := range []string{"ping audit --stopped", "ping backup --stopped"} {
+			if !strings.Contains(texts, want) {
+				t.Errorf("got %q, want %q in it", texts, want)
+			}
+		}
 	})
 }
 
@@ -65,6 +99,14 @@ func TestStoppedRuns(t *testing.T) {
 		"a frequent job says nothing":        `ok cron=*/5_*_*_*_*; 5m; lives 1m id=a; stop id=a; 4m; ok; 60m; is ok ok stopped ok`,
 		"a long run has missed no other":     `ok cron=*/5_*_*_*_* grace=5m max=1h; 5m; lives 21m id=a; stop id=a; 4m; ok`,
 		"a run by hand changes nothing":      `ok cron=@daily; 1h; lives 0s id=a; stop id=a; 12h; pages due at 2026-11-19 00:00`,
+		"a first run that is due warns":      `lives 3s cron=0_12_*_*_* grace=1m id=a; stop id=a; 55s; warns due at 2026-11-18 12:00:00 UTC was stopped`,
+		"also in another candidate zone":     `lives 3s cron=0_13_*_*_* grace=1m zones=UTC|Europe/Berlin id=a; stop id=a; 55s; warns 13:00:00 +0100 CET was stopped`,
+		"also if it was late":                `20m; lives 0s cron=0_12_*_*_* id=a; stop id=a; 40m; warns has skipped a run`,
+		"also if its start was lost":         `40s; stop cron=0_12_*_*_* grace=20s id=a took=35s; warns has skipped a run`,
+		"also if it was killed and freed":    `wins cron=0_12_*_*_* grace=20s max=1h id=a living; silent 39s; warns is blocked; 5m; stop; warns has skipped a run`,
+		"also the first of a new schedule":   `ok cron=@daily; 1h; lives 0s cron=0_13_*_*_* id=a; stop id=a; 1h; warns due at 2026-11-18 13:00`,
+		"unless that time has had a run":     `ok cron=0_12_*_*_*; 5m; lives 0s cron=0_12_*_*_1-5 id=a; stop id=a; 20h`,
+		"a first run by hand says nothing":   `lives 3s cron=0_3_*_*_* id=a; stop id=a; 15h; is waiting stopped`,
 		"a TTL runs on":                      `ok ttl=1h max=5m; 30m; lives 0s id=a; stop id=a; 30m; pages missed; is late missed stopped ok`,
 		"it clears no failure":               `fail cron=@daily; says failed; lives 0s id=a; stop id=a; 5h; is failed stopped failed`,
 		"nor a run that was already hung":    `lives 1m cron=@daily max=1m id=a; says not finished; stop id=a; 5m; is hung hung; ok; says is ok again`,

@@ -44,6 +44,7 @@ func (j *Job) retime(declared *wire.Timing, own wire.Timing) {
 			j.Due = max(j.Due, j.dueAfterEarlyRun(last.EndedAt))
 		}
 		j.exists, j.Misses = true, 0
+		j.retimed = true
 		j.forgetDueTimes()
 	}
 }
@@ -203,6 +204,9 @@ func (j *Job) isDisplaced() bool {
 }
 
 // format returns a time as the job's own clock shows it.
-func (j *Job) format(t wire.Time) string {
-	return words.Time(t.Time().In(cmp.Or(loadZone(j.timing().TZ), time.UTC)))
+func (j *Job) format(t wire.Time) string { return FormatTime(t, j.timing().TZ) }
+
+// FormatTime returns a time in the zone of a job, as the reasons and warnings of that job have it.
+func FormatTime(t wire.Time, tz string) string {
+	return words.Time(t.Time().In(cmp.Or(loadZone(tz), time.UTC)))
 }

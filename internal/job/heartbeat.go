@@ -138,9 +138,6 @@ func (j *Job) clearOvertaken(r *run) {
 func (j *Job) markSilent(r *run, silentMS int64) {
 	r.Result, r.EndedAt, r.StateBefore = wire.RunHung, j.now, j.State
 	r.Reason = fmt.Sprintf("started at %s%s, and has sent no heartbeat for %s", j.format(r.StartedAt), r.onHost(), words.Milliseconds(silentMS))
-	if advised := r.Reason + j.adviseOnBlock(r); wire.FitReason(advised) == advised {
-		r.Reason = advised
-	}
 	if j.Due <= j.now {
 		j.Due = j.dueAfter(j.now)
 	}

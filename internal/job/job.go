@@ -62,6 +62,7 @@ type Job struct {
 	// recorded is false for a job that has sent only plain pings. Its record is inferred from its lease, and is not stored.
 	recorded  bool
 	undeclare bool
+	retimed   bool           // Due was computed anew, so it says nothing about a run that is due now
 	ping      *registry.Ping // nil if the lease stays as it is
 	leaves    bool
 }

@@ -25,7 +25,7 @@ func (j *Job) Wire(withRuns bool) wire.Job {
 	if j.IsPaused() {
 		w.RetryUntil = 0
 	}
-	w.Warning = j.warning().text
+	w.Warning = j.shownWarning()
 	if j.isDisplaced() && !j.inTrouble() {
 		w.State = wire.JobLate
 	}

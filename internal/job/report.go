@@ -48,6 +48,10 @@ func (j *Job) Report(r Report, maxTTL time.Duration) error {
 		j.ping, j.leaves = &r.Ping, false
 		return nil
 	}
+	if r.Stopped && r.ID == "" && !j.exists {
+		return wire.NewProblem(wire.CodeNotFound, "namespace "+j.who.NS+" has no job "+j.who.ID+": rollcall jobs lists them")
+	}
+
 	defer j.nameHost(r.ID, hostIn(r.Ping.Meta.Set))
 	run := j.runFor(&r)
 	if run != nil && run.Guessed && r.refutesFailure() {
@@ -195,7 +199,7 @@ func (j *Job) begin(r *Report) *run {
 	j.allowRetry(r, run, run.StartedAt)
 
 	if !j.IsPaused() {
-		run.DueBefore = j.Due
+		run.DueBefore = j.dueOfRun(run.StartedAt)
 	}
 	if j.Misses = 0; j.runLimit() > 0 || !j.Leased && idle {
 		j.Due = j.dueAfterRun(run.StartedAt)

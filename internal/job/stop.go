@@ -1,6 +1,10 @@
 package job
 
 import (
+	"cmp"
+	"fmt"
+	"time"
+
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -13,8 +17,8 @@ const freedReason = "an operator has freed it"
 // stop records that a run was asked to stop. A report without an id is about a run that has fallen silent.
 func (j *Job) stop(r *Report, run *run) error {
 	switch {
-	case run == nil && r.ID == "":
-		return invalid("stopped", j.who.ID+" has no unfinished run that is silent: a killed run falls silent within a minute")
+	case r.ID == "" && !j.canBeFreed(run):
+		return j.refuseFreeing()
 	case run == nil: // its start was lost
 		run = j.begin(r)
 	case run.hasEnded():
@@ -41,12 +45,59 @@ func (j *Job) stop(r *Report, run *run) error {
 	return nil
 }
 
+// canBeFreed reports whether the job still waits for a run, which may be nil.
+func (j *Job) canBeFreed(r *run) bool {
+	return r != nil && (r.Result != wire.RunHung || j.isHungBySilence(r))
+}
+
+// refuseFreeing returns the problem for a stop without an id that finds no silent run.
+func (j *Job) refuseFreeing() error {
+	if j.oldestRunning() != nil {
+		return invalid("stopped", j.who.ID+" has no unfinished run that is silent: a killed run falls silent within a minute")
+	}
+
+	detail := "nothing is blocked, since " + j.who.ID + " waits for no run"
+	if j.inTrouble() {
+		detail += fmt.Sprintf("; it is %s until a run succeeds", j.State)
+	}
+	return invalid("stopped", detail)
+}
+
 // stopHung notes that a hung run is gone. It stays hung until a success clears it.
 func (j *Job) stopHung(r *run) {
 	r.StateBefore = ""
 	if r.Overtaken {
 		j.clearOvertaken(r)
 	}
+}
+
+// dueOfRun returns when a run was due that starts at a time. Due does not say that if the run itself has brought the
+// schedule, as the first run of a job does.
+func (j *Job) dueOfRun(start wire.Time) wire.Time {
+	if !j.retimed {
+		return j.Due
+	}
+
+	due := j.punctualFor(start)
+	last := j.newest((*run).hasResult)
+	if last != nil && j.dueAfterEarlyRun(last.EndedAt) > due { // that time has had its run
+		return j.Due
+	}
+	return cmp.Or(due, j.Due)
+}
+
+// punctualFor returns a time of the schedule for which a start is punctual, or 0. It prefers one in the last minute,
+// which counts even with a shorter grace.
+func (j *Job) punctualFor(start wire.Time) wire.Time {
+	for _, delay := range []time.Duration{time.Minute, time.Duration(j.grace()) * time.Millisecond} {
+		for _, s := range j.schedules() {
+			due := s.next(start.Time().Add(-delay))
+			if !due.After(s.onTime(start.Time())) {
+				return wire.Time(due.UnixMilli())
+			}
+		}
+	}
+	return 0
 }
 
 // moveDueAfterStop takes back what the start of a stopped run has done to the due time.

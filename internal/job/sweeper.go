@@ -39,8 +39,17 @@ type Sweeper struct {
 // swept says until when a job needs nothing, unless its basis changes.
 type swept struct {
 	basis
-	until int64
-	found *incident.Found
+	until  int64
+	found  *incident.Found
+	advice string
+}
+
+// Advice returns Job.Advice. It loads the job only if the last sweep has found another advice than the known one.
+func (s *Sweeper) Advice(ns, id, known string) string {
+	if s.known[registry.Identity{NS: ns, ID: id}].advice == known {
+		return known
+	}
+	return Load(s.View, ns, id).Advice()
 }
 
 // Sweep commits what is due, and returns how many jobs it has tried to commit.
@@ -87,7 +96,7 @@ func (s *Sweeper) collect(now int64) (commands []*registry.WriteJob, findings []
 		if (last.basis != current || now >= last.until) && len(commands) < maxSwept {
 			j := Load(s.View, who.NS, who.ID)
 			found, changesAt := j.finding() // before examine, whose changes may not be committed
-			last = swept{basis: j.basis, until: min(s.examine(j), changesAt), found: found}
+			last = swept{basis: j.basis, until: min(s.examine(j), changesAt), found: found, advice: j.Advice()}
 			if c := j.Command(s.MaxTTL); c != nil {
 				commands, last.until = append(commands, c), now+min(sweepRetryMS, leaseCap(s.MaxTTL)/4)
 			}

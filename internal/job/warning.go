@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"math"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -14,6 +15,7 @@ const displacedText = "is late: a registered lease has taken its id, so its ping
 // warning says what is wrong with a job although no run is bad yet.
 type warning struct {
 	text      string    // follows the name of the job; empty if nothing is wrong
+	topic     string    // see incident.Finding
 	host      string    // of the run
 	changesAt wire.Time // even without a report; 0 if it does not
 }
@@ -36,11 +38,11 @@ func (j *Job) isSilent(r *run) bool {
 }
 
 func (j *Job) warnOfSilence(r *run) warning {
-	w := warning{host: r.host()}
-	w.text = "has a silent run" + r.onHost() + ": no heartbeat since " + j.format(r.SilentSince)
+	w := warning{topic: "silent", host: r.host()}
+	w.text = "has a silent run" + r.onHost() + ": its last heartbeat was at " + j.format(r.SilentSince)
 
 	if advice := j.adviseOnBlock(r); advice != "" {
-		w.text += advice
+		w.text += "; " + advice
 		w.changesAt = j.hangsAt(r)
 	} else {
 		w.text += "; it counts as hung at " + j.format(max(j.hangsAt(r), r.GraceEnd))
@@ -48,14 +50,36 @@ func (j *Job) warnOfSilence(r *run) warning {
 	return w
 }
 
-// adviseOnBlock returns the end of a sentence about a silent run that blocks the runs with Once, or else "".
+// adviseOnBlock says how to free the job of a silent run that blocks the runs with Once. For any other run it returns "".
 func (j *Job) adviseOnBlock(r *run) string {
 	if j.Claimed == "" || !j.blocksOnce(r) {
 		return ""
 	}
 
 	free := words.Command("ping", j.who.NS, j.who.ID, "--stopped")
-	return "; --once is blocked until " + j.format(j.hangsAt(r)) + "; if the run is gone, free it with " + free
+	return "--once is blocked until " + j.format(j.hangsAt(r)) + "; if the run is gone, free it (" + free + ")"
+}
+
+// hungBlocker returns the hung run that blocks the runs with Once, or nil.
+func (j *Job) hungBlocker() *run {
+	return j.newest(func(r *run) bool { return r.Result == wire.RunHung && j.adviseOnBlock(r) != "" })
+}
+
+// Advice says how to free the job of a hung run that blocks the runs with Once. It is "" if there is none.
+func (j *Job) Advice() string {
+	if r := j.hungBlocker(); r != nil {
+		return j.adviseOnBlock(r) + "."
+	}
+	return ""
+}
+
+// shownWarning is the warning of the job, or else the block by a hung run. That needs no finding, since its failure has an incident.
+func (j *Job) shownWarning() string {
+	text := j.warning().text
+	if r := j.hungBlocker(); text == "" && r != nil {
+		return "has a silent run" + r.onHost() + ": " + j.adviseOnBlock(r)
+	}
+	return text
 }
 
 // warnOfStop warns of a stopped run from the time at which the job would have been late.
@@ -72,18 +96,25 @@ func (j *Job) warnOfStop() warning {
 	case j.now < lateAt:
 		return warning{changesAt: lateAt}
 	}
-	return warning{text: "has skipped a run: the run that was due at " + j.format(j.ExcusedDue) + " was stopped, and has not been repeated"}
+	return warning{
+		topic: "stopped",
+		text:  "has skipped a run: the run that was due at " + j.format(j.ExcusedDue) + " was stopped, and has not been repeated",
+	}
 }
 
 // finding returns what is wrong with the job and no lease shows, or nil. changesAt is in cluster time.
 func (j *Job) finding() (_ *incident.Found, changesAt int64) {
 	w := j.warning()
+	if r := j.hungBlocker(); r != nil { // the advice ends with the block
+		w.changesAt = min(cmp.Or(w.changesAt, math.MaxInt64), j.hangsAt(r))
+	}
+
 	changesAt = math.MaxInt64
 	if w.changesAt != 0 {
 		changesAt = j.clusterMS + min(int64(w.changesAt-j.now), maxDriftMS) // the wall clock may jump
 	}
 
-	f := incident.Finding{Source: wire.SourceJob, Text: w.text, Warning: true}
+	f := incident.Finding{Source: wire.SourceJob, Text: w.text, Topic: w.topic, Warning: true}
 	if j.isDisplaced() {
 		f = incident.Finding{Source: wire.SourceJob, Text: displacedText}
 	}
@@ -113,8 +144,10 @@ func (j *Job) WarningEnd() string {
 		return thing.Predicate(j.State)
 	case j.oldestRunning() != nil:
 		return "is running again"
-	case len(j.Runs) > 0 && j.Runs[0].Result == wire.RunStopped:
-		return "was stopped"
+	case len(j.Runs) > 0 && j.Runs[0].Result == wire.RunStopped && j.Runs[0].SilentSince != 0:
+		return "no longer has a silent run"
+	case j.newest((*run).hasEnded) != j.lastSuccess(), j.State != wire.JobOK:
+		return "no longer has a warning"
 	}
 	return "is ok again"
 }

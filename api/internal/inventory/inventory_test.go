@@ -123,6 +123,11 @@ func TestPauseEndsTroubleBeforeTheLeaderHasEvaluatedIt(t *testing.T) {
 	if got, want := brief(w.list(Query{Limit: 10})), "job backup paused"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
+
+	verdict := w.snapshot().Verdict([]string{wire.DefaultNS}, wire.Voters{}, false, anybody{})
+	if got, want := verdict.Headline, "No incident is open"; got != want {
+		t.Errorf("got the headline %q, want %q", got, want)
+	}
 }
 
 func TestSinceIsWhenTheStateBegan(t *testing.T) {

@@ -2,9 +2,9 @@ package inventory
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/internal/lib/thing"
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
@@ -16,7 +16,7 @@ func (n *namespace) readJobs() []wire.Thing {
 	things := make([]wire.Thing, len(jobs))
 	for i := range jobs {
 		if things[i] = ofJob(&jobs[i]); jobs[i].RunningSince != 0 {
-			n.runningSince[jobs[i].ID] = jobs[i].RunningSince
+			n.runningSince[jobs[i].ID] = job.FormatTime(jobs[i].RunningSince, jobs[i].TZ)
 		}
 	}
 
@@ -36,7 +36,7 @@ func (n *namespace) noteRuns() {
 		}
 
 		if t.State != thing.Running {
-			t.Reason = joinReasons("running since "+since.Time().UTC().Format(time.DateTime)+" UTC", t.Reason)
+			t.Reason = joinReasons("running since "+since, t.Reason)
 		}
 	}
 }

@@ -50,14 +50,17 @@ type namespace struct {
 
 	withMinimum func() map[string]bool // see hasMinimum
 
-	runningSince map[string]wire.Time // of the jobs with a run in progress
+	runningSince map[string]string // of the jobs with a run in progress, in the zone of each
+	calledOff    map[uint64]bool   // the open incidents of paused and retired jobs, by id
 
 	briefs          []string // of the notices that the verdict mentions
 	unlistedNotices int      // see maxUnlistedNotices
 }
 
 func newNamespace(s *Snapshot, name string) *namespace {
-	n := &namespace{Snapshot: s, name: name, byKey: map[key]*wire.Thing{}, counts: tally{}, runningSince: map[string]wire.Time{}}
+	n := &namespace{Snapshot: s, name: name, byKey: map[key]*wire.Thing{}, counts: tally{}}
+	n.runningSince = map[string]string{}
+	n.calledOff = map[uint64]bool{}
 	n.listed = map[string][]wire.Thing{thing.Service: n.readServices(), thing.Machine: n.readMachines(), thing.Job: n.readJobs()}
 	n.hosts = sync.OnceValue(n.readHosts)
 	n.withMinimum = sync.OnceValue(n.readMinimums)
@@ -95,6 +98,7 @@ func (n *namespace) noteRecords() {
 
 		t, found := n.findPlain(k)
 		if t.State == thing.Paused || in.IsCalledOff() { // the incident of a paused or retired job stays open for a moment
+			n.calledOff[in.ID] = true
 			continue
 		}
 

@@ -17,7 +17,7 @@ import (
 func (s *Snapshot) Verdict(namespaces []string, voters wire.Voters, diskFull bool, who Caller) *wire.Verdict {
 	open := slices.DeleteFunc(slices.Clone(s.Services.Incidents().Open), func(in *incident.Incident) bool {
 		_, covered := slices.BinarySearch(namespaces, in.NS)
-		return !covered || in.IsCalledOff()
+		return !covered || s.isCalledOff(in)
 	})
 	if len(open) > 0 && !open[0].Silenced { // the silenced ones come last
 		return verdictOfIncidents(slices.DeleteFunc(open, func(in *incident.Incident) bool { return in.Silenced }), who)
@@ -54,6 +54,11 @@ func (s *Snapshot) Verdict(namespaces []string, voters wire.Voters, diskFull boo
 		v.Details = joinReasons(v.Details, notices)
 	}
 	return v
+}
+
+// isCalledOff reports whether the job of an incident is paused or retired. The incident may not know that yet.
+func (s *Snapshot) isCalledOff(in *incident.Incident) bool {
+	return in.Subject.Kind == wire.SubjectJob && s.namespace(in.NS).calledOff[in.ID]
 }
 
 // verdictOfIncidents names the gravest incident, and counts the others. The incident of a dead machine stands for the

@@ -16,7 +16,9 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/localzone"
 	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
 // jobsCommand is rollcall jobs, or jobs show.
@@ -145,7 +147,7 @@ func (c *jobsCommand) show(cmd *cobra.Command, r *command.Client, args []string)
 		b.WriteString("\n")
 	}
 	for _, run := range job.Runs {
-		line := render.Time(cmp.Or(run.StartedAt, run.EndedAt)) + "  " + run.Result
+		line := formatRunTime(cmp.Or(run.StartedAt, run.EndedAt), job.TZ) + "  " + run.Result
 		if run.Host != "" && run.Result != wire.RunHung { // its reason names the host
 			line += " on " + run.Host
 		}
@@ -155,6 +157,19 @@ func (c *jobsCommand) show(cmd *cobra.Command, r *command.Client, args []string)
 		fmt.Fprintf(&b, "%s\n%s", render.Printable(strings.TrimSuffix(line+": "+strings.TrimPrefix(run.Reason, run.Result+" "), ": ")), render.QuoteOutput(run.Output))
 	}
 	return c.Printf(cmd.OutOrStdout(), job, "%s", b.String())
+}
+
+// formatRunTime uses the zone of the job, as the reason of a run does.
+func formatRunTime(t wire.Time, tz string) string {
+	zone, err := time.LoadLocation(tz)
+	if err != nil {
+		zone = localzone.FromRule(tz)
+	}
+
+	if zone == nil || zone == time.UTC {
+		return render.Time(t)
+	}
+	return words.Time(t.Time().In(zone))
 }
 
 func defaultGraceMS(t wire.Timing) int64 {

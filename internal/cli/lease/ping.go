@@ -107,7 +107,7 @@ func (c *pingCommand) run(cmd *cobra.Command, args []string) (err error) {
 		if err != nil {
 			return err
 		}
-		return c.Printf(cmd.OutOrStdout(), freed, "%s no longer waits for its silent run.\n", id)
+		return c.Printf(cmd.OutOrStdout(), freed, "%s no longer waits for its silent run.%s\n", id, describeRemainder(freed))
 	case c.start:
 		started, err := c.report(cmd.Context(), id, c.wait, wire.RunReport{Start: true})
 		if err != nil {
@@ -142,6 +142,19 @@ func (c *pingCommand) run(cmd *cobra.Command, args []string) (err error) {
 		fmt.Fprintf(w, "%s is %s: %sthe next ping is due within %s.\n", l.ID, l.State, c.IfWide("epoch %d, ", l.Epoch), render.Milliseconds(l.TTLMS))
 	}
 	return nil
+}
+
+// describeRemainder says what is still wrong with a job that was freed, and what ends that.
+func describeRemainder(freed *wire.Job) string {
+	switch freed.State {
+	case wire.JobFailed, wire.JobHung, wire.JobLate:
+		return " It is " + freed.State + " until a run succeeds."
+	}
+
+	if freed.Warning != "" {
+		return " Its warning lasts until a run succeeds."
+	}
+	return ""
 }
 
 func (c *pingCommand) checkFlags(cmd *cobra.Command, hasJob bool) error {

@@ -270,6 +270,7 @@ func (f *follower) detailsOf(p *Past, end incident.End) incident.Details {
 		if p.Before.Pinged && f.started {
 			j := job.Load(f.view, p.NS, p.ID)
 			d.Run, d.Paused = j.RunOf(ended), j.IsPaused()
+			d.Advice = j.Advice()
 			d.ResumedStreak = j.ResumedStreak(ended)
 		}
 	}

@@ -146,6 +146,7 @@ func (l *Leader) evaluate(ctx context.Context) error {
 	l.watchNodes()
 	l.watchReceivers(fresh)
 	l.watchJobs(fresh)
+	l.reviseAdvice()
 	l.watchMail()
 	for _, in := range f.applied.Records {
 		if d, ok := f.applied.DismissalOf(in); ok && f.engine.Dismiss(in, d) {
@@ -224,6 +225,18 @@ func (l *Leader) watchJobs(fresh bool) {
 
 	l.follower.engine.SetFindings(wire.SourceJob, found)
 	l.ofJobs = found
+}
+
+// reviseAdvice keeps the advice of the incidents of jobs true.
+func (l *Leader) reviseAdvice() {
+	for _, in := range l.stored.Records {
+		if !in.IsOpen() || !in.IsAboutRuns() {
+			continue
+		}
+		if advice := l.jobs.Advice(in.NS, in.Subject.Name, in.Advice()); advice != in.Advice() {
+			l.follower.engine.Advise(in, advice)
+		}
+	}
 }
 
 // watchMail passes on the mail that is in trouble. Until the first scan, the stored findings stand.

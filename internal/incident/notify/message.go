@@ -87,9 +87,7 @@ func (m *message) addLines(items []*item) {
 	}) {
 		grave := slices.ContainsFunc(alike, func(it *item) bool { return it.grave })
 		lines := linesOf(alike)
-		if advice := alike[0].advice; advice != "" {
-			lines = append(lines, advice)
-		}
+		lines = append(lines, adviceOf(alike)...)
 
 		for _, line := range lines {
 			line = m.qualify(alike[0].ns, line)
@@ -98,6 +96,16 @@ func (m *message) addLines(items []*item) {
 			}
 		}
 	}
+}
+
+// adviceOf returns the advice of some items, at most maxLines of it.
+func adviceOf(items []*item) (lines []string) {
+	for _, it := range items {
+		if it.advice != "" && len(lines) < maxLines && !slices.Contains(lines, it.advice) {
+			lines = append(lines, it.advice)
+		}
+	}
+	return lines
 }
 
 // composeReminder lists open incidents, which have the gravest first.
