@@ -80,7 +80,7 @@ func TestLimitsOfWrappedRuns(t *testing.T) {
 		"a run may use the rest of a TTL":    `plain ttl=1h; 10m; lives 49m id=a; ok id=a; is ok ok ok`,
 		"and of a declared grace":            `declare ttl=20m grace=1m; plain; 5m; lives 15m id=a; ok id=a; is ok ok ok`,
 		"but no more":                        `declare ttl=20m grace=1m; plain; 5m; lives 16m id=a; pages has not finished after 16m`,
-		"its own grace is its longest time":  `ok ttl=20m grace=1m; lives 1m id=a; pages has not finished after 1m`,
+		"its own grace is its longest time":  `ok ttl=20m; lives 1m grace=1m id=a; pages has not finished after 1m`,
 		"a declared duration outlasts grace": `declare cron=@hourly grace=1m max=30m; 1h; lives 20m id=a; ok id=a; is ok ok`,
 	})
 }

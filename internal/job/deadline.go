@@ -90,8 +90,8 @@ func (j *Job) runLimit() wire.Time { return cmp.Or(wire.Time(j.timing().MaxDurat
 func (j *Job) hangsAt(r *run) wire.Time {
 	at := r.StartedAt + cmp.Or(j.runLimit(), wire.Time(j.timing().TTLMS))
 	switch {
-	case r.MayFallSilent && j.hasOnlyForeignGrace():
-		return max(at, r.DueBefore+j.grace())
+	case j.mayRunUntilLate(r):
+		return max(at, cmp.Or(r.DueBefore, j.Due)+j.grace())
 	case j.runLimit() > 0 || !r.isRunning():
 		return at
 	case r.heardAt != 0: // the successes of other runs move Due
@@ -100,12 +100,10 @@ func (j *Job) hangsAt(r *run) wire.Time {
 	return j.Due
 }
 
-// hasOnlyForeignGrace reports whether the limit of a run would be a grace that the job's own reports do not name. Such
-// a grace extends a TTL, so a wrapped run may use the rest of both.
-func (j *Job) hasOnlyForeignGrace() bool {
-	t := j.timing()
-	isForeign := t.GraceMS > 0 && j.Own.GraceMS == 0
-	return isForeign && t.TTLMS > 0 && t.MaxDurationMS == 0
+// mayRunUntilLate reports whether a run is hung no sooner than the job would be late without it.
+func (j *Job) mayRunUntilLate(r *run) bool {
+	isLimitedByGrace := j.grace() > 0 && j.timing().MaxDurationMS == 0
+	return r.Untimed && !r.hasEnded() && isLimitedByGrace
 }
 
 // markHung records that a run has taken too long.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // The record keeps what a declaration says apart from what the pings say, and never copies one to the other. So a
@@ -124,4 +125,16 @@ func (j *Job) remove() {
 		j.ping.Service, j.ping.Tags = &own.Service, &own.Tags
 	}
 	j.forget()
+	j.Labels = &own
+}
+
+// inheritFromLeave completes a plain ping that overtakes the leave of a removed job. The lease still shows the declaration.
+func (j *Job) inheritFromLeave(ping *registry.Ping) {
+	if !j.leaves {
+		return
+	}
+
+	ping.Service = cmp.Or(ping.Service, j.ping.Service)
+	ping.Tags = cmp.Or(ping.Tags, j.ping.Tags)
+	ping.TTL = cmp.Or(ping.TTL, j.ping.TTL)
 }

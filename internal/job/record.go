@@ -56,6 +56,8 @@ type record struct {
 	Claimed      string    `json:"claimed,omitempty"`
 	ClaimedUntil wire.Time `json:"claimed_until,omitempty"`
 	ClaimedBy    string    `json:"claimed_by,omitempty"` // the id of that start
+	ClaimedAt    wire.Time `json:"claimed_at,omitempty"` // when it was fired
+	ClaimedIn    string    `json:"claimed_in,omitempty"` // its likeliest zone
 
 	// Origin is basis.origin as of the last write, or 0 if an earlier release wrote the record. See restore.go.
 	Origin uint64 `json:"origin,omitempty"`
@@ -79,6 +81,8 @@ type run struct {
 
 	// DueBefore is when a run was due as this one started. It is 0 once a result has made it needless.
 	DueBefore wire.Time `json:"due_before,omitempty"`
+	// Untimed says that its wrapper has named no timing but a TTL, so that the job's grace is not meant as its limit.
+	Untimed bool `json:"untimed,omitempty"`
 
 	// heardAt is the cluster time of its last heartbeat. It is 0 unless the run is known to live.
 	heardAt int64

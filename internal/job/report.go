@@ -45,6 +45,7 @@ func (r *Report) refutesFailure() bool {
 // Report applies a report. Its error is a *wire.Problem. maxTTL limits a changed timing.
 func (j *Job) Report(r Report, maxTTL time.Duration) error {
 	if j.recorded = j.recorded || !r.Plain; !j.recorded || j.foreign { // the registry refuses the ping of a foreign lease
+		j.inheritFromLeave(&r.Ping)
 		j.ping, j.leaves = &r.Ping, false
 		return nil
 	}
@@ -196,6 +197,7 @@ func (j *Job) begin(r *Report) *run {
 	if r.isHeartbeat() {
 		j.hear(run, r.Alive)
 	}
+	run.Untimed = r.Alive && !r.Once && r.Timing.IsZero()
 	j.allowRetry(r, run, run.StartedAt)
 
 	if !j.IsPaused() {

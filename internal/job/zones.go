@@ -161,6 +161,14 @@ func schedulesOf(t wire.Timing, others []string) []*schedule {
 	return all
 }
 
+// candidates returns the zones that the schedule of a report may have, or nil if the report names its zone.
+func (c TimingChange) candidates() []string {
+	if c.Schedule == nil || c.TZ != nil || ZoneOf(*c.Schedule) != "" {
+		return nil
+	}
+	return readable(c.Zones)
+}
+
 // readable returns the candidates that are zones.
 func readable(candidates []string) []string {
 	return filter(candidates, func(name string) bool { return name != "" && loadZone(name) != nil })
