@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
@@ -239,6 +240,27 @@ func TestPropertyServiceThatStaysDownHasAnOpenPage(t *testing.T) {
 				if !r.open.FailureView().IsOpen() {
 					t.Fatalf("%v\nat %d s, with a grace of %d s, the chat's last news is that the service is well", l, r.now, r.grace)
 				}
+			}
+		})
+	})
+}
+
+func TestPropertyUndeclaredServiceWithoutAServerHasAnOpenPage(t *testing.T) {
+	const grace = int(incident.DefaultGrace / time.Second)
+
+	forTimelines(t, func(t *testing.T, l *timeline) {
+		l.minimum = 0
+		verbs := []string{"leave", "leave", l.pickVerb("leave", "fail", "kill", "critical")}
+		l.addTrouble(25*60, verbs, func() int { return 1 + l.upTo(30, 120) }, func() int { return l.upTo(10, 60, 400) })
+
+		l.play(t, l.last, []int{0}, func(trials []*trial) {
+			r := trials[0]
+			isPaged := r.open != nil && r.open.Outage.IsOpen() && r.open.Outage.Reported != 0
+			if r.downFor > grace+1 && !isPaged {
+				t.Fatalf("%v\nat %d s, got %+v, want an open page", l, r.now, r.open)
+			}
+			if r.upFor > incidenttest.Lapse/second && isPaged {
+				t.Fatalf("%v\nat %d s, got %+v, want no open page", l, r.now, r.open)
 			}
 		})
 	})
