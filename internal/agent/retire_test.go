@@ -97,11 +97,15 @@ func TestRemovingAnInstanceFromItsFileRetiresIt(t *testing.T) {
 		"new id":  {healthyWeb, func(h *host) { h.reload("service: {name: web, id: www}") }, "web alive, " + retired},
 		"new name": {healthyWeb, func(h *host) {
 			h.reload("service: {name: www, id: web}")
-		}, "web alive, " + retired + ", www alive"},
+		}, "web alive, web replaced, www alive"},
+		"new name after a stop": {healthyWeb, func(h *host) {
+			h.stop()
+			h.startWith("service: {name: www, id: web}")
+		}, "web alive, web left, " + retired + ", www alive"},
 		"new name while drained": {healthyWeb, func(h *host) {
 			h.drain()
 			h.reload("service: {name: www, id: web}")
-		}, "web alive, " + retired + ", www draining"},
+		}, "web alive, web draining, web replaced, www draining"},
 		"restart": {healthyWeb, func(h *host) {
 			h.end(link.ErrRestart)
 			h.startWith(noServices)

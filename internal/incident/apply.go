@@ -70,7 +70,7 @@ func (e *Engine) Apply(c *Change) {
 
 	// Otherwise it leaves one, and joins another.
 	if wasMember {
-		e.subject(from).follow(&transition{change: *c, before: c.Before, cause: cause, chargesEnd: !expected})
+		e.subject(from).follow(&transition{change: c.asDeparture(), before: c.Before, cause: cause, chargesEnd: !expected})
 	} else if from != (key{}) && c.Before.State == Healthy {
 		e.subject(from).followOther(&transition{change: *c, before: c.Before})
 	}

@@ -16,6 +16,15 @@ func (c *Change) succeeds() bool { return c.End == Left && c.Details.Exit.IsSucc
 // retires reports whether the change is the end of an instance that was removed from its agent's file.
 func (c *Change) retires() bool { return c.End == Left && c.Details.Exit == catalog.ExitRetired }
 
+// asDeparture returns the change as the service sees it that its lease leaves. A renamed instance of the catalog is retired there.
+func (c *Change) asDeparture() Change {
+	departure := *c
+	if c.End == Replaced && c.Details.FromCatalog {
+		departure.End, departure.Details.Exit = Left, catalog.ExitRetired
+	}
+	return departure
+}
+
 // completes reports whether the service needs the instance of a change no longer.
 func (c *Change) completes() bool { return c.succeeds() || c.retires() }
 

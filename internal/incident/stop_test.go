@@ -177,6 +177,23 @@ func TestConsulServiceWithoutAPortIsAWorker(t *testing.T) {
 	}
 }
 
+func TestRenamedConsulServiceIsRetired(t *testing.T) {
+	for before, want := range map[string]string{
+		"1m":                                     "paged:",
+		"critical a@db1; 1m; paged: service web": "paged: service web retired",
+	} {
+		p := newPlayer(t, "1m")
+		register := func(name string) {
+			p.Register("a@db1", (&catalog.Service{Service: name, Port: 80}).LeaseSpec("10.0.0.5"))
+		}
+
+		register("web")
+		p.playAll(before)
+		register("www")
+		p.playAll("1h; open:;" + want)
+	}
+}
+
 func TestServerMayRegisterAsWork(t *testing.T) {
 	p := newPlayer(t, "1m")
 	meta := []registry.Pair{{Key: catalog.MetaExit, Value: string(catalog.ExitFinished)}}

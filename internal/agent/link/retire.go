@@ -17,24 +17,33 @@ func (r *replica) follow(ctx context.Context, snapshot catalog.Snapshot) error {
 	return r.update(ctx, snapshot.Records)
 }
 
+// renamesInPlace reports whether the cluster has an instance that is about to get another service. That change
+// retires it by itself. And if the cluster refuses the new name, the instance must keep its traffic.
+func (r *replica) renamesInPlace(id string, snapshot catalog.Snapshot) bool {
+	key := catalog.ServiceKey(r.node, id)
+	_, isStored := r.stored[key]
+	return isStored && snapshot.Records[key] != nil
+}
+
 // markRetired sends the last record of each retired instance. It does so once, because a second time could
 // displace a renamed service.
 func (r *replica) markRetired(ctx context.Context, snapshot catalog.Snapshot) error {
 	maps.DeleteFunc(r.marked, func(id string, service *catalog.Service) bool { return snapshot.Retired[id] != service })
 
-	var ids []string
-	for id := range snapshot.Retired {
-		if r.marked[id] == nil {
-			ids = append(ids, id)
-		}
-	}
-	if len(ids) == 0 {
+	if len(r.marked) == len(snapshot.Retired) {
 		return nil
 	}
 
 	if key := catalog.NodeKey(r.node); r.revision == 0 { // the others need it
 		if err := r.send(ctx, []change{{key, snapshot.Records[key]}}); err != nil {
 			return err
+		}
+	}
+
+	var ids []string
+	for id := range snapshot.Retired {
+		if r.marked[id] == nil && !r.renamesInPlace(id, snapshot) {
+			ids = append(ids, id)
 		}
 	}
 
