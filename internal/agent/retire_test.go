@@ -163,7 +163,9 @@ func TestOtherChangesRetireNothing(t *testing.T) {
 	h.server.Disconnect(h.cfg.Client)
 	h.reload(noServices)
 	h.reload(healthyWeb)
+	h.end(link.ErrRestart) // or else a request from between the reloads could still arrive
 	h.server.Reconnect(h.cfg.Client)
+	h.startWith(healthyWeb)
 	h.await("GET /v1/catalog/service/web", 200, `"ServicePort":80`)
 
 	t.Log("a program takes the instance over, and deregisters it later")
