@@ -45,7 +45,7 @@ func (s *subject) stopsLastServer(t *transition) bool {
 	}
 
 	expectsReturn := s.engine.cfg.ExpectsReturn
-	return s.engine.started && expectsReturn != nil && expectsReturn(&t.change)
+	return s.engine.started && expectsReturn != nil && expectsReturn(t.change)
 }
 
 // scalesToZero reports whether the service is declared with a minimum of 0.

@@ -203,7 +203,7 @@ func TestServerMayRegisterAsWork(t *testing.T) {
 
 func TestStoppedServicesHaveALimitAndCrowdOutNoFailure(t *testing.T) {
 	const limit = incident.ReservedOpen + 5
-	e := incident.New(incident.Config{Grace: incident.DefaultGrace, MaxOpenPer: limit, ExpectsReturn: func(*incident.Change) bool { return true }})
+	e := incident.New(incident.Config{Grace: incident.DefaultGrace, MaxOpenPer: limit, ExpectsReturn: func(incident.Change) bool { return true }})
 	e.Start(incident.Progress{})
 
 	end := func(service string, how incident.End) {

@@ -298,7 +298,7 @@ func (f *follower) hasAlertRules() (has bool) {
 }
 
 // expectsReturn implements incident.Config.ExpectsReturn. A kept drain says that the server is out on purpose.
-func (f *follower) expectsReturn(c *incident.Change) bool {
+func (f *follower) expectsReturn(c incident.Change) bool {
 	if f.stopsAfter == 0 || f.revision < f.stopsAfter {
 		return false
 	}

@@ -41,7 +41,7 @@ type world struct {
 func inWorld(t *testing.T, format Format, test func(w *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		always := func(*incident.Change) bool { return true }
+		always := func(incident.Change) bool { return true }
 		w := &world{T: t, ns: wire.DefaultNS, engine: incident.New(incident.Config{Grace: incident.DefaultGrace, ExpectsReturn: always})}
 		w.leases, w.open, w.mock = map[string]incident.Lease{}, map[uint64]*incident.Incident{}, notifytest.New(t, string(format))
 		endpoint, _ := format.Endpoint(&url.URL{Scheme: "http", Host: "receiver.example", Path: "/hush/"})
