@@ -4,6 +4,8 @@ package conformance_test
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"os/exec"
 	"path/filepath"
@@ -11,14 +13,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // holderKind is a column of the table. A driver has all its clients in one process, and a command is one client.
 type holderKind struct {
 	name          string
 	clients       int
-	leases, locks int // of each client
+	leases, locks int    // of each client
+	idPrefix      string // what the holder puts before the name that it is given
 
 	driver  []string
 	command func(t *testing.T, p *path, name string) *exec.Cmd // if there is no driver
@@ -29,14 +34,17 @@ func (k holderKind) total() int { return k.clients * (k.leases + k.locks) }
 func findHolderKinds(t *testing.T) (kinds []holderKind) {
 	t.Helper()
 	clients := findClients(t)
+
+	// The full form would leave a slow machine with two cores too little CPU for the fault.
+	perDriver := testenv.Length(nodes, 2*nodes)
 	for _, c := range clients {
-		kinds = append(kinds, holderKind{name: c.name, clients: 6, leases: 2, locks: 2, driver: c.command})
+		kinds = append(kinds, holderKind{name: c.name, clients: perDriver, leases: 2, locks: 2, driver: c.command})
 	}
 	return append(kinds,
-		holderKind{name: "batches", clients: 2, leases: 100, locks: 2, driver: clients[0].command},
+		holderKind{name: "batches", clients: testenv.Length(1, 2), leases: 100, locks: 2, driver: clients[0].command},
 		holderKind{name: "run", clients: 2, leases: 1, command: runCommand},
 		holderKind{name: "lock", clients: 2, locks: 1, command: lockCommand},
-		holderKind{name: "agent", clients: 1, leases: 1, command: agentCommand},
+		holderKind{name: "agent", clients: 1, leases: 1, idPrefix: "agent:", command: agentCommand},
 	)
 }
 
@@ -57,7 +65,8 @@ func agentCommand(t *testing.T, p *path, name string) *exec.Cmd {
 	return agent.Command()
 }
 
-// startHolders does not wait until the holders have their leases.
+// startHolders returns when the cell has its first lease. Programs that all start at once would
+// starve the proxies on a slow machine, and locks would be lost before the fault.
 func (c *cell) startHolders(t *testing.T) {
 	t.Helper()
 	var commands []*exec.Cmd
@@ -86,6 +95,26 @@ func (c *cell) startHolders(t *testing.T) {
 			input.Close()
 			process.Kill()
 		})
+	}
+
+	c.awaitFirstLease(t)
+}
+
+func (c *cell) awaitFirstLease(t *testing.T) {
+	t.Helper()
+	query := clientsdk.Query{Prefix: c.kind.idPrefix + c.prefix(), Limit: 1}
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+
+	err := localcluster.Poll(ctx, nil, func(ctx context.Context) error {
+		page, err := c.path.cluster.admin.Alive(ctx, query)
+		if err == nil && page.Count == 0 {
+			return errors.New("no lease is alive")
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatalf("start %s through %s: %v; its log ends with:\n%s", c.kind.name, c.path.name, err, c.log())
 	}
 }
 
