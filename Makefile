@@ -279,7 +279,7 @@ test-crowd: build $(JS_DIR)/node_modules ## 12,000 people return after a restart
 	ROLLCALL_PEOPLE=12000 TMPDIR=$(SCRATCH) $(GO) test -tags e2e -count 1 -timeout 1h -v -run '^TestNobodyLeavesWhileACrowdReturns$$' ./tests/e2e
 
 .PHONY: test-survival
-test-survival: build $(JS_DIR)/node_modules ## the table of every kind of holder, path and fault; needs Python, Node.js 20, nginx, haproxy, caddy and strace. FULL=1 runs all faults, RUN=FAULT some, FROM=RELEASE takes that release's proxies
+test-survival: build $(JS_DIR)/node_modules ## the table of every kind of holder, path and fault; needs Python, Node.js 20, nginx, haproxy, caddy and strace. FULL=1 runs all faults with twice the clients, RUN=FAULT some of them, FROM=RELEASE takes that release's proxies
 	ROLLCALL_UPGRADE_FROM='$(FROM)' TMPDIR=$(SCRATCH) $(if $(RUN),FULL=1) $(GO) test -tags deploy -count 1 -timeout 30m -v \
 		-run '^TestRunningHoldersSurvive$$/($(RUN))' $(TESTFLAGS) ./tests/conformance
 

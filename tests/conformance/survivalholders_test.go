@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
@@ -23,7 +24,7 @@ type holderKind struct {
 	name          string
 	clients       int
 	leases, locks int    // of each client
-	idPrefix      string // what the holder puts before the name that it is given
+	idPrefix      string // precedes the holder's name in the id of its lease
 
 	driver  []string
 	command func(t *testing.T, p *path, name string) *exec.Cmd // if there is no driver
@@ -35,7 +36,7 @@ func findHolderKinds(t *testing.T) (kinds []holderKind) {
 	t.Helper()
 	clients := findClients(t)
 
-	// The full form would leave a slow machine with two cores too little CPU for the fault.
+	// Without FULL=1, a driver has half as many clients, so that two slow cores can run them all.
 	perDriver := testenv.Length(nodes, 2*nodes)
 	for _, c := range clients {
 		kinds = append(kinds, holderKind{name: c.name, clients: perDriver, leases: 2, locks: 2, driver: c.command})
@@ -44,7 +45,7 @@ func findHolderKinds(t *testing.T) (kinds []holderKind) {
 		holderKind{name: "batches", clients: testenv.Length(1, 2), leases: 100, locks: 2, driver: clients[0].command},
 		holderKind{name: "run", clients: 2, leases: 1, command: runCommand},
 		holderKind{name: "lock", clients: 2, locks: 1, command: lockCommand},
-		holderKind{name: "agent", clients: 1, leases: 1, idPrefix: "agent:", command: agentCommand},
+		holderKind{name: "agent", clients: 1, leases: 1, idPrefix: catalog.MachineID(""), command: agentCommand},
 	)
 }
 
