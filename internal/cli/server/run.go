@@ -30,7 +30,7 @@ func runNode(cmd *cobra.Command, s *settings.Server, cfg config.Config, hangups 
 	if err := config.CheckValues(cfg); err != nil { // before the monitor port opens
 		return exit.WithCode(exit.Usage, err)
 	}
-	limitMemory(log)
+	cfg.Memory = limitMemory(log)
 	cfg.Registry = prometheus.NewRegistry()
 	metrics := service.NewMetrics(state, cfg.Registry)
 	if cfg.MonitorAddr != "" {

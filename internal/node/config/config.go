@@ -21,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/incident/receivers"
+	"github.com/rollcall/rollcall/internal/lib/memory"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/registry"
@@ -118,6 +119,10 @@ type Config struct {
 	// Throwaway marks a single node that lives for one test. It elects itself without waiting
 	// for a timeout, and accepts writes on a disk that is nearly full.
 	Throwaway bool
+
+	// Memory is the memory limit of the process, from which the node derives the size of its state and
+	// of its buffers. It is no setting: the program reads it from the cgroup or from GOMEMLIMIT.
+	Memory memory.Limit
 
 	Version    string
 	Logger     *slog.Logger         // must not block; nothing is logged if nil
