@@ -16,7 +16,7 @@ import (
 
 func TestEveryConfigFieldHasASetting(t *testing.T) {
 	var c Config
-	rows, names := map[any]int{&c.Dev: 1, &c.Demo: 1, &c.Throwaway: 1, &c.Version: 1}, map[string]bool{} // the program sets these
+	rows, names := map[any]int{&c.Dev: 1, &c.Demo: 1, &c.Throwaway: 1, &c.Version: 1, &c.Memory: 1}, map[string]bool{} // the program sets these
 	for _, s := range c.Settings() {
 		if names[s.Name] {
 			t.Errorf("two settings are named %s", s.Name)
