@@ -54,6 +54,8 @@ func (d diskSize) maxSnapshotThreshold() uint64 {
 
 // StateSpace compares the state of a node with its disk. All sizes are in bytes.
 type StateSpace struct {
+	// Size and Free are those of the disk.
+	Size, Free uint64
 	// Used is the size of state.db without its free pages, and with the changes that wait for it.
 	Used uint64
 	// Capacity is the size up to which the disk has space for the state, its log, its snapshots,
@@ -74,6 +76,8 @@ type StateSpace struct {
 func (s *Store) StateSpace() (space StateSpace, ok bool) {
 	size := s.space.diskSize()
 	space = StateSpace{Used: s.image.live.Load() + s.image.queue.unwritten(), Capacity: s.space.capacity.Load(), MaxRestore: s.space.free.Load() / roomFactor}
+	space.Size = uint64(size)
+	space.Free = s.space.free.Load()
 	space.SteadyCapacity = max(s.space.steady.load(), size.slack())
 	if !s.space.logOvergrown.Load() {
 		space.Allowance = size.slack()

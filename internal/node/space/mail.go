@@ -1,15 +1,13 @@
 package space
 
 import (
-	"fmt"
 	"maps"
 	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/rollcall/rollcall/api"
-	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -38,6 +36,8 @@ func mailSize(cmd registry.Command) int64 {
 // diskSpace is the raftstore.StateSpace of a server.
 type diskSpace struct {
 	Server     string `json:"server"`
+	Size       uint64 `json:"size,omitempty"`
+	Free       uint64 `json:"free,omitempty"`
 	Used       uint64 `json:"used"`
 	Capacity   uint64 `json:"capacity"`
 	Allowance  uint64 `json:"allowance"`
@@ -79,6 +79,8 @@ func (t *Tracker) ownSpace() *diskSpace {
 	}
 	return &diskSpace{
 		Server:         t.cfg.ServerID,
+		Size:           s.Size,
+		Free:           s.Free,
 		Used:           s.Used,
 		Capacity:       s.Capacity,
 		Allowance:      s.Allowance,
@@ -164,19 +166,12 @@ func (t *Tracker) checkMailSpace(admitted int64) error {
 	if left > admitted {
 		return nil
 	}
+
+	shortage, _ := t.diskShortage(d, t.stateSize(false))
+	shortage.Refuses = wire.RefusesMail
 	const warnEvery = 60 // seconds
 	if last, now := t.mailGate.warned.Load(), time.Now().Unix(); now-last >= warnEvery && t.mailGate.warned.CompareAndSwap(last, now) {
-		t.cfg.Logger.Warn("messages are refused, because the state has reached the capacity of a disk: acknowledge pending messages, or enlarge the disk",
-			"disk_of", peer.NodeOf(d.Server), "capacity_bytes", d.Capacity)
+		t.cfg.Logger.Warn(shortage.String())
 	}
-	return mailSpaceError{peer.NodeOf(d.Server)}
+	return refusal{shortage}
 }
-
-// mailSpaceError is api.ErrDiskFull with a text of its own.
-type mailSpaceError struct{ node string }
-
-func (e mailSpaceError) Error() string {
-	return fmt.Sprintf("%v: the disk of %s has no space for more mail until pending messages are acknowledged", api.ErrOverloaded, e.node)
-}
-
-func (mailSpaceError) Unwrap() error { return api.ErrDiskFull }
