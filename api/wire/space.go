@@ -44,7 +44,7 @@ func (s Shortage) String() string { return s.Problem() + ": " + s.Cure() }
 
 // Problem says what is refused, which resource is short, and what takes it.
 func (s Shortage) Problem() string {
-	resource := fmt.Sprintf("%s (%s)", s.resource(), words.Size(s.SizeBytes))
+	resource := fmt.Sprintf("%s (%s)", s.Where(), words.Size(s.SizeBytes))
 	taken := fmt.Sprintf("the largest part is %s (%s)", s.taker(), words.Size(s.TakenBytes))
 
 	switch s.Refuses {
@@ -71,7 +71,8 @@ func (s Shortage) Cure() string {
 	return s.enlargement()
 }
 
-func (s Shortage) resource() string {
+// Where names the resource, as in "the disk of n1".
+func (s Shortage) Where() string {
 	if s.Resource == ResourceMailBytes {
 		return "the limit --mail-bytes"
 	}

@@ -68,6 +68,7 @@ func (in *Incident) Thing() wire.ThingRef {
 // findingStates has the state of a subject by the source of its finding.
 var findingStates = map[string]string{
 	wire.SourceCertificate: thing.Expiring, wire.SourceCheck: thing.Warning, wire.SourceRelease: thing.Stuck, wire.SourceJob: thing.Late,
+	wire.SourceSpace: thing.Warning,
 }
 
 // condition returns the state of the subject of an open incident, and what a summary adds to it.
@@ -83,6 +84,8 @@ func (in *Incident) condition() (state, detail string) {
 		return in.Finding.Mail.state(), ""
 	case in.Finding.Source == wire.SourceJob && in.Finding.Warning && in.Healthy == 0:
 		return thing.Degraded, ""
+	case in.Finding.Source == wire.SourceSpace && !in.Finding.Warning && in.Healthy == 0:
+		return thing.Full, ""
 	case in.Finding.Source != "" && in.Healthy == 0:
 		return cmp.Or(findingStates[in.Finding.Source], thing.Failing), ""
 	case in.IsLooping() && kind == wire.SubjectService:

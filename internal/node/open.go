@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/backup"
 	"github.com/rollcall/rollcall/internal/collector"
@@ -306,6 +307,10 @@ func (n *Node) openIncidents() error {
 		Source: n.incidents, Term: n.terms.Serving, Commit: n.commit, Nodes: n.watchedNodes, Failing: &n.failing, MaxPingTTL: n.cfg.MaxPingTTL,
 		Receivers: func() map[string]incident.Finding { return n.receivers.Troubles() },
 		Record:    n.Record,
+		Logger:    n.log,
+		NodeSources: []evaluator.NodeSource{
+			{Name: wire.SourceSpace, Findings: func() map[string]incident.Finding { return incident.SpaceFindings(n.space.Shortages()) }},
+		},
 	})
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -52,6 +53,9 @@ type Config struct {
 	Nodes func() map[string]incident.Node
 	// Receivers returns what is wrong with the receivers, by name. It may be nil.
 	Receivers func() map[string]incident.Finding
+	// NodeSources state what else is wrong with the nodes. Logger gets their findings, and is required with them.
+	NodeSources []NodeSource
+	Logger      *slog.Logger
 	// Record returns a durable record, such as the body of a message. Without it, mail has no incidents.
 	Record     func(kind registry.Kind, key []byte) (value []byte, found bool, err error)
 	Failing    *failing.Tasks
@@ -73,6 +77,9 @@ type Leader struct {
 	ofJobs    []incident.Found
 	mailDueAt time.Time // of the next scan
 	prunedAt  time.Time
+
+	nodeWatches   []*nodeWatch // nil until the first evaluation of a term
+	nodesPolledAt time.Time
 }
 
 type progress struct {
@@ -103,6 +110,7 @@ func (l *Leader) Run(ctx context.Context) {
 func (l *Leader) Tick(ctx context.Context) {
 	if term := l.cfg.Term(); term != l.term {
 		l.term, l.follower, l.jobs = term, nil, job.Sweeper{View: l.cfg.Source.view, Commit: l.cfg.Commit, MaxTTL: l.cfg.MaxPingTTL}
+		l.nodeWatches = nil
 	} else if l.follower != nil && l.cfg.Source.records.Read().Cursor != l.stored.Cursor {
 		l.follower = nil
 	}
@@ -144,6 +152,7 @@ func (l *Leader) evaluate(ctx context.Context) error {
 		return err
 	}
 	l.watchNodes()
+	l.watchNodeSources(fresh)
 	l.watchReceivers(fresh)
 	l.watchJobs(fresh)
 	l.reviseAdvice()

@@ -83,7 +83,7 @@ func (it *item) rank() []int {
 	}
 
 	switch isMachine := it.about.Kind == thing.Machine; {
-	case kind < 0, it.about.Kind == thing.Namespace, it.about.Kind == thing.Node: // rollcall's own trouble
+	case kind < 0, it.about.Kind == thing.Namespace, it.about.Kind == thing.Node, it.about.Kind == thing.Space: // rollcall's own trouble
 		return []int{int(it.tone), 0, kind, state}
 	case isMachine && (it.about.State == thing.Dead || it.tone != bad):
 		return []int{int(it.tone), 1, state, kind}

@@ -137,6 +137,7 @@ const (
 	kindOverflow    Kind = "overflow"
 	kindVoter       Kind = "voter"
 	kindReceiver    Kind = wire.SourceReceiver
+	kindSpace       Kind = wire.SourceSpace
 	kindCertificate Kind = wire.SourceCertificate
 	kindCheck       Kind = wire.SourceCheck
 	kindRelease     Kind = wire.SourceRelease

@@ -21,6 +21,7 @@ const (
 	// Things of these kinds are listed only while they have an incident.
 	Namespace   = "namespace" // it has too many open incidents
 	Node        = "node"      // a voter of the cluster
+	Space       = "space"     // the disks, the memory and the mail capacity of the cluster
 	Receiver    = "receiver"
 	Certificate = "certificate"
 	Check       = "check"   // the checks of one instance or machine that warn
@@ -30,7 +31,7 @@ const (
 )
 
 // Kinds has all kinds, in the order of a list.
-var Kinds = []string{Namespace, Node, Receiver, Machine, Service, Instance, Release, Check, Certificate, Mail, Job, Lock, Client, Device, Room, Person}
+var Kinds = []string{Namespace, Node, Space, Receiver, Machine, Service, Instance, Release, Check, Certificate, Mail, Job, Lock, Client, Device, Room, Person}
 
 // The states. Jobs also have those of wire.Job.
 const (
@@ -87,7 +88,7 @@ func Plural(kind string) string {
 	switch kind {
 	case Person:
 		return "people"
-	case Mail:
+	case Mail, Space:
 		return kind
 	}
 	return kind + "s"
@@ -106,8 +107,11 @@ func Count(n int, kind string) string {
 
 // Title returns words such as "service web" or "mail for web-1".
 func Title(kind, name string) string {
-	if kind == Mail {
+	switch kind {
+	case Mail:
 		return "mail for " + name
+	case Space:
+		return "the " + name
 	}
 	return kind + " " + name
 }

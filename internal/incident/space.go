@@ -1,0 +1,59 @@
+package incident
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/thing"
+)
+
+// spaceSubject is the name of the one subject that all shortages share, because
+// voters fill up together, and one cause must page once.
+const spaceSubject = "cluster"
+
+// SpaceFindings returns the findings of wire.SourceSpace, by name. The shortages are sorted, the worst first.
+func SpaceFindings(shortages []wire.Shortage) map[string]Finding {
+	if len(shortages) == 0 {
+		return nil
+	}
+
+	worst := shortages[0]
+	text := spacePredicate(worst) + ": " + worst.String()
+
+	var others []string
+	for _, s := range shortages[1:] {
+		others = append(others, s.Where())
+	}
+	if len(others) > 0 {
+		slices.Sort(others)
+		text += ". Also short: " + strings.Join(others, ", ")
+	}
+
+	return map[string]Finding{
+		spaceSubject: {Source: wire.SourceSpace, Text: text, Warning: worst.Refuses == "", Topic: worst.Refuses},
+	}
+}
+
+// SpaceHeadline returns the words with which the summary of a shortage's incident begins.
+func SpaceHeadline(s wire.Shortage) string {
+	return thing.Title(thing.Space, spaceSubject) + " " + spacePredicate(s)
+}
+
+func spacePredicate(s wire.Shortage) string {
+	if s.Refuses == "" {
+		return "is low on space"
+	}
+	return "is out of space"
+}
+
+// Gravity orders the findings about one subject of the cluster. A higher number is worse.
+func (f *Finding) Gravity() int {
+	switch {
+	case f.Warning:
+		return 0
+	case f.Source == wire.SourceSpace && f.Topic == wire.RefusesGrants:
+		return 2
+	}
+	return 1
+}
