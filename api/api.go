@@ -104,7 +104,7 @@ func New(c Config) (*Server, error) {
 	snapshots, feeds := snapshot.NewReader(service), feed.NewOpener(service)
 	s := &Server{
 		service: service, gate: origin.NewGate(c.AllowedHosts).WithLocalOnly(c.Access.LocalOnly).WithLog(service.Log), ids: exchange.NewRequestIDs(),
-		bodies: exchange.NewBodies(service.Limits.MaxBody, service.Shares), plain: c.plain, none: service.Metrics.Route(noRoute),
+		bodies: exchange.NewBodies(service.Limits, service.Shares), plain: c.plain, none: service.Metrics.Route(noRoute),
 		nodeHeader: []string{c.Node.ID()},
 
 		leases:    &rest.Leases{Service: service},

@@ -103,15 +103,19 @@ func (q *captureQueue) push(captures ...*capture) {
 }
 
 // takeBatch returns the oldest captures for writing, up to and including the first one
-// with a reader. The caller must call finishBatch afterwards.
-func (q *captureQueue) takeBatch() []*capture {
+// with a reader, or the one that reaches maxRecords unless that is 0. The caller must call
+// finishBatch afterwards.
+func (q *captureQueue) takeBatch(maxRecords int) []*capture {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	n := 0
-	for n < len(q.list) {
-		q.bytes -= q.list[n].size
+	n, records := 0, 0
+	for _, c := range q.list {
+		q.bytes -= c.size
+		records += len(c.records)
 		n++
-		if q.list[n-1].reader != nil {
+
+		isFull := maxRecords > 0 && records >= maxRecords && !c.isPart
+		if c.reader != nil || isFull {
 			break
 		}
 	}
@@ -125,7 +129,7 @@ func (q *captureQueue) finishBatch(err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if err == nil {
-		q.list = q.list[q.writing:]
+		q.list = slices.Clone(q.list[q.writing:]) // a part of the array would keep the written captures alive
 	} else {
 		for _, c := range q.list[:q.writing] {
 			q.bytes += c.size

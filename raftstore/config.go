@@ -12,9 +12,11 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/lib/memory"
 	"github.com/rollcall/rollcall/raftstore/internal/election"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
+	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 	"github.com/rollcall/rollcall/raftstore/internal/raftlogger"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -68,6 +70,10 @@ type Config struct {
 	// in bytes. Default: ask the file system.
 	FreeSpace func() (free, size uint64, err error)
 
+	// Memory is the memory limit of the process. It scales the default of FlushBytes, the cache of
+	// the log and the transactions of state.db. Default: no limit.
+	Memory memory.Limit
+
 	// FlushEvery is how often changes are written to state.db, except renewals. A longer
 	// period means fewer writes, and a longer replay after a crash. Default 1 s.
 	FlushEvery time.Duration
@@ -104,7 +110,7 @@ func (c *Config) fillDefaults() error {
 	}
 	c.Calm = cmp.Or(c.Calm, 1)
 	c.FlushEvery = cmp.Or(c.FlushEvery, c.idlePeriod(time.Second))
-	c.FlushBytes = cmp.Or(c.FlushBytes, 8<<20)
+	c.FlushBytes = cmp.Or(c.FlushBytes, c.Memory.Buffer(8<<20))
 	c.SnapshotBytes = cmp.Or(c.SnapshotBytes, failpoint.Tuned("snapshot-bytes", 64<<20))
 	c.EnqueueTimeout = cmp.Or(c.EnqueueTimeout, 50*time.Millisecond)
 	return nil
@@ -114,14 +120,24 @@ func (c *Config) fillDefaults() error {
 // elect another one: 1 s. A multiplier below 1 scales all of that time, and a higher one 300 ms of it.
 func ElectionTimeout(multiplier float64) time.Duration { return election.Timeout(multiplier) }
 
+// cachedLogBytes returns how many bytes of the newest entries stay in memory.
+func (c *Config) cachedLogBytes() int { return c.Memory.Buffer(raftlog.WindowBytes) }
+
+// entriesPerRequest returns how many entries Raft reads at once for a follower that lags. Each may
+// have about a MiB.
+func (c *Config) entriesPerRequest() int {
+	return max(minBatchEntries, c.Memory.Buffer(batchEntries<<20)>>20)
+}
+
 // idlePeriod returns the period of a background task, multiplied by Calm.
 func (c *Config) idlePeriod(period time.Duration) time.Duration {
 	return period * time.Duration(c.Calm)
 }
 
 const (
-	commitTimeout = 5 * time.Millisecond
-	batchEntries  = 256
+	commitTimeout   = 5 * time.Millisecond
+	batchEntries    = 256
+	minBatchEntries = 16
 	// minTrailing is how many entries stay in the log at least after a snapshot.
 	minTrailing = 512
 	never       = 365 * 24 * time.Hour
@@ -135,7 +151,7 @@ func (c *Config) raftConfig() *raft.Config {
 	election.NewTiming(c.Multiplier).Configure(r)
 	r.CommitTimeout = c.idlePeriod(commitTimeout)
 	r.BatchApplyCh = true
-	r.MaxAppendEntries = batchEntries
+	r.MaxAppendEntries = c.entriesPerRequest()
 	// A node that was removed keeps running and reports it. The operator stops it.
 	r.ShutdownOnRemove = false
 	r.TrailingLogs = minTrailing

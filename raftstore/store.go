@@ -130,6 +130,8 @@ func newStore(cfg Config) *Store {
 	s.disk.OnHung, s.disk.OnFatal, s.disk.Observe = cfg.OnHung, s.reportFatal, s.metrics.observeDiskCall
 	s.disk.Stuck = s.Stuck
 	s.disk.Interval = cfg.idlePeriod(watchdog.CheckEvery)
+	s.image.maxRecords = int(cfg.Memory.ForTransaction() / heapPerWrittenRecord)
+	s.log.LimitCache(cfg.cachedLogBytes())
 	s.log.LeadsIn = s.leaderships.leadsIn
 	s.log.OnAppend = s.progress.Notify
 	s.log.OnGrown = func() {
@@ -195,7 +197,7 @@ func (s *Store) start() error {
 
 func (s *Store) raftTransport() raft.Transport {
 	return replication.NewTransport(s.cfg.Transport, replication.Config{
-		Log: s.log, CachedBytes: raftlog.WindowBytes, Elector: s.elector, Gate: s.gate, Progress: s.progress,
+		Log: s.log, CachedBytes: s.cfg.cachedLogBytes(), Elector: s.elector, Gate: s.gate, Progress: s.progress,
 	})
 }
 

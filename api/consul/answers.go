@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/internal/lib/memory"
 )
 
 const (
@@ -45,9 +46,9 @@ type answers struct {
 	selections       cache[selection] // changed only with filterTurn
 }
 
-func newAnswers(onAgent bool) *answers {
+func newAnswers(onAgent bool, limit memory.Limit) *answers {
 	c := &answers{turn: make(chan struct{}, 1), filterTurn: make(chan struct{}, 1)}
-	c.bodies.limit, c.selections.limit = maxCachedBytes, maxSelectedBytes
+	c.bodies.limit, c.selections.limit = limit.Buffer(maxCachedBytes), limit.Buffer(maxSelectedBytes)
 	if onAgent {
 		c.bodies.limit, c.selections.limit = maxCachedBytes/agentCacheShare, maxSelectedBytes/agentCacheShare
 	}

@@ -41,6 +41,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/lib/memory"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -88,6 +89,7 @@ type Config struct {
 
 	MinTTL, MaxTTL time.Duration         // of checks; wire.MinTTL, wire.MaxTTL
 	MaxWaiters     int                   // blocking queries at once, each with a connection; api.DefaultWatches
+	Memory         memory.Limit          // scales the budgets and caches; no limit
 	Logger         *slog.Logger          // discarded
 	Registry       prometheus.Registerer // takes the metrics; may be nil
 	Failing        *failing.Tasks        // gets the results of the upkeep; may be nil

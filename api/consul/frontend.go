@@ -85,12 +85,12 @@ func newFrontend(c Config) (*frontend, error) {
 	c.MinTTL, c.MaxTTL = cmp.Or(c.MinTTL, wire.MinTTL), cmp.Or(c.MaxTTL, wire.MaxTTL)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	f := &frontend{
-		cfg: c, stopped: make(chan struct{}), budgets: budget.NewSet(), bodies: budget.New("request bodies", 64<<20),
-		outputs: new(deferredOutputs),
+		cfg: c, stopped: make(chan struct{}), budgets: budget.NewSet(c.Memory), bodies: budget.New("request bodies", c.Memory.Buffer(64<<20)),
+		outputs: &deferredOutputs{limit: c.Memory.Buffer(maxDeferredBytes)},
 		waiters: make(chan struct{}, cmp.Or(c.MaxWaiters, api.DefaultWatches)), writers: make(chan struct{}, maxWriters),
 	}
 	f.mirror = newMirror(&f.cfg)
-	f.answers = newAnswers(f.mirror.onAgent())
+	f.answers = newAnswers(f.mirror.onAgent(), c.Memory)
 	var err error
 	f.refusals, err = newRefusals(&f.cfg)
 	return f, err

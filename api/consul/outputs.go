@@ -30,6 +30,8 @@ type deferredOutput struct {
 // report a time or a counter, and storing each would wake all watchers of the service. Another node
 // may take the next report, so an output counts only until the check's timer is renewed again.
 type deferredOutputs struct {
+	limit int // of bytes
+
 	mu      sync.Mutex // protects all below
 	outputs map[checkRef]deferredOutput
 	bytes   int
@@ -40,7 +42,7 @@ func (d *deferredOutputs) find(ref checkRef) (o deferredOutput, found, full bool
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	o, found = d.outputs[ref]
-	return o, found, d.bytes >= maxDeferredBytes
+	return o, found, d.bytes >= d.limit
 }
 
 // put remembers a report, unless a later one has overtaken it.

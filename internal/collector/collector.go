@@ -31,6 +31,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/lib/memory"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -129,11 +130,13 @@ type Config struct {
 	// renewals are refused last. See [Collector.ShedsCommands].
 	MaxCommands int
 	// MaxCommandBytes is the estimated size of the other commands that may wait. Default
-	// 16 MiB.
+	// 16 MiB. A single larger command waits alone.
 	MaxCommandBytes int
 	// MaxBurials is how many burials may wait. Default 8,192. The judge finds leases
 	// again whose burials were refused.
 	MaxBurials int
+	// Memory scales the default of MaxGroupBeats. Default: no limit.
+	Memory memory.Limit
 
 	// MaxLinger scales the longest waits of a small batch for more requests; see
 	// Collector.departure. Default 20 ms.
@@ -159,7 +162,7 @@ func (c *Config) withDefaults() {
 	c.MaxBatchBytes = cmp.Or(c.MaxBatchBytes, 1<<20)
 	c.MaxGroup = cmp.Or(c.MaxGroup, 10_000)
 	c.MaxSingles = cmp.Or(c.MaxSingles, 1<<16)
-	c.MaxGroupBeats = cmp.Or(c.MaxGroupBeats, 1_000_000)
+	c.MaxGroupBeats = cmp.Or(c.MaxGroupBeats, c.Memory.Renewals(1_000_000))
 	c.MaxCommands = cmp.Or(c.MaxCommands, 4096)
 	c.MaxCommandBytes = cmp.Or(c.MaxCommandBytes, 16<<20)
 	c.MaxBurials = cmp.Or(c.MaxBurials, 8192)

@@ -294,6 +294,7 @@ func (c *Config) hasRoom(l, m load) bool {
 	case m.singles > 0:
 		return l.singles+m.singles <= c.MaxSingles
 	default:
-		return !c.shedsCommands(l) && l.commands+m.commands <= c.MaxCommands && l.bytes+m.bytes <= c.MaxCommandBytes
+		bytesFit := l.bytes == 0 || l.bytes+m.bytes <= c.MaxCommandBytes
+		return !c.shedsCommands(l) && l.commands+m.commands <= c.MaxCommands && bytesFit
 	}
 }

@@ -173,6 +173,7 @@ func (n *Node) openGossip() (err error) {
 // openHub opens the hub, which reads from the store after Run only.
 func (n *Node) openHub() (err error) {
 	c := api.HubLimits(n.cfg.MaxWatches, n.cfg.MaxSessions)
+	c.RingBytes = n.cfg.Memory.Buffer(watch.DefaultRingBytes)
 	c.Encode, c.Log, c.Sift, c.Revision = api.EncodeEvent, n.eventsAfter, n.siftEvents, n.currentRevision
 	if n.hub, err = watch.New(c); err != nil {
 		return fmt.Errorf("prepare watches: %w", err)
@@ -208,6 +209,7 @@ func (n *Node) openStore() (err error) {
 		OnFatal:    n.stopWithError,
 
 		SnapshotBytes: uint64(n.cfg.SnapshotBytes),
+		Memory:        n.cfg.Memory,
 		Calm:          n.opts.calm,
 		ElectAtOnce:   n.cfg.Throwaway,
 	})
@@ -220,7 +222,11 @@ func (n *Node) openStore() (err error) {
 // openForwarding opens the collector, the link to the leader, and the pulses and disk reports that
 // travel over it.
 func (n *Node) openForwarding() error {
-	n.collector = collector.New(collector.Config{Patience: quorumTimeout, MayLinger: n.joinsLongQueue, MayDefer: n.isCrowdAck})
+	limits := n.cfg.APILimits()
+	n.collector = collector.New(collector.Config{
+		Patience: quorumTimeout, MayLinger: n.joinsLongQueue, MayDefer: n.isCrowdAck,
+		MaxCommandBytes: int(limits.WriteBytes()), Memory: n.cfg.Memory,
+	})
 	n.route = forward.NewRoute(n.collector)
 	n.space = space.New(space.Config{
 		ServerID: n.serverID,
@@ -317,16 +323,11 @@ func (n *Node) openIncidents() error {
 
 func (n *Node) openAPI() error {
 	server, err := api.New(api.Config{
-		Node:    n,
-		Version: n.cfg.Version,
-		Addr:    n.httpAddr,
-		Host:    n.cfg.LeaseHost(n.HTTPAddr(), n.opts.advertisedIP),
-		Limits: api.Limits{
-			MaxBody: n.cfg.MaxBody, MinTTL: n.cfg.MinTTL, MaxTTL: n.cfg.MaxTTL, DefaultTTL: n.cfg.DefaultTTL, MaxPingTTL: n.cfg.MaxPingTTL,
-			MaxMessage: n.cfg.Mail.MaxMessage, Watches: n.cfg.MaxWatches, Sessions: n.cfg.MaxSessions,
-			NamespaceWatches: n.cfg.Quotas.Watches, TenantShare: n.cfg.Quotas.TenantShare,
-			OwnerLeases: n.cfg.Owners.Leases, OwnerSessions: n.cfg.Owners.Sessions, OwnerWatches: n.cfg.Owners.Watches,
-		},
+		Node:           n,
+		Version:        n.cfg.Version,
+		Addr:           n.httpAddr,
+		Host:           n.cfg.LeaseHost(n.HTTPAddr(), n.opts.advertisedIP),
+		Limits:         n.cfg.APILimits(),
 		AllowedHosts:   n.cfg.HostNames(),
 		AllowedOrigins: n.cfg.Security.AllowedOrigins,
 		Access:         n.accessConfig(),

@@ -65,11 +65,12 @@ type Config struct {
 	Bells int
 }
 
-// The defaults of Config.Names, Config.Topics and Config.Bells.
+// The defaults of Config.RingBytes, Config.Names, Config.Topics and Config.Bells.
 const (
-	DefaultNames  = 1 << 23
-	DefaultTopics = 1 << 20
-	DefaultBells  = 1 << 20
+	DefaultRingBytes = 16 << 20
+	DefaultNames     = 1 << 23
+	DefaultTopics    = 1 << 20
+	DefaultBells     = 1 << 20
 )
 
 func (c *Config) fill() error {
@@ -81,7 +82,7 @@ func (c *Config) fill() error {
 		otherwise int
 	}{
 		{&c.Ring, 4096},
-		{&c.RingBytes, 16 << 20},
+		{&c.RingBytes, DefaultRingBytes},
 		{&c.Subscriptions, 65_536},
 		{&c.Names, DefaultNames},
 		{&c.Topics, DefaultTopics},

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/memory"
 )
 
 // Limits are the configurable limits. A field that is zero takes the default beside it.
@@ -26,6 +27,14 @@ type Limits struct {
 	// OwnerLeases, OwnerSessions and OwnerWatches limit what the tickets of one owner hold: leases in
 	// the cluster, sessions and watches on this node; 200, 32, 400. A negative value is no limit.
 	OwnerLeases, OwnerSessions, OwnerWatches int
+	// Memory scales the budgets for bytes in flight, and the caches; no limit.
+	Memory memory.Limit
+}
+
+// WriteBytes returns how many bytes of writes other than renewals may wait on the node, as the bodies
+// of requests and again as commands. Two of the largest bodies always fit.
+func (l *Limits) WriteBytes() int64 {
+	return max(int64(l.Memory.Buffer(16<<20)), 2*cmp.Or(l.MaxBody, wire.MaxBody))
 }
 
 // How many watches and sessions one node serves at once, unless Limits says otherwise.

@@ -18,6 +18,8 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/ratelimit"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
+	"github.com/rollcall/rollcall/internal/lib/memory"
+	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
 const (
@@ -46,9 +48,14 @@ type Set struct {
 	Streams *Budget // streams of HTTP/2 whose small or shared response is unread
 }
 
-// NewSet returns the budgets of a node.
-func NewSet() Set {
-	return Set{New("lists and snapshots", 256<<20), New("responses and events", 96<<20), New("large frames", 128<<20), New("unread streams", 128<<20)}
+// NewSet returns the budgets of a node with that much memory.
+func NewSet(limit memory.Limit) Set {
+	return Set{
+		Lists:   New("lists and snapshots", limit.Buffer(256<<20)),
+		Replies: New("responses and events", limit.Buffer(96<<20)),
+		Frames:  New("large frames", limit.Buffer(128<<20)),
+		Streams: New("unread streams", limit.Buffer(128<<20)),
+	}
 }
 
 // Caller is the owner of a ticket, a token, or the address of a client that has neither.
@@ -269,15 +276,15 @@ func (b *Budget) await(ctx context.Context, h *Hold, c claim) error {
 
 // refusal returns the error for a caller that has waited in vain for the account full.
 func (b *Budget) refusal(caller, full *account) error {
-	who := "this caller"
+	who, size := "this caller", words.Size(uint64(full.limit))
 	switch {
 	case full == &b.node:
-		return fmt.Errorf("%w: this node has %d MiB of %s in flight; try again, or use another node", backend.ErrOverloaded, full.limit>>20, b.name)
+		return fmt.Errorf("%w: this node has %s of %s in flight; try again, or use another node", backend.ErrOverloaded, size, b.name)
 	case full != caller:
 		who = full.key.Tenant.String()
 	}
-	return problem.RateLimited(time.Second, fmt.Sprintf("%s has its limit of %d MiB of %s in flight on this node: read the responses, or send fewer requests at once",
-		who, full.limit>>20, b.name))
+	return problem.RateLimited(time.Second, fmt.Sprintf("%s has its limit of %s of %s in flight on this node: read the responses, or send fewer requests at once",
+		who, size, b.name))
 }
 
 // Bytes returns the bytes that are reserved or held.

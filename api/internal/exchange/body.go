@@ -123,30 +123,36 @@ func (r *Request) MessageMembers() *params.Members {
 	return params.Decoded(codec.DecodeDeep(r.Body, r.Media))
 }
 
-// How many bytes the bodies of all requests under way may take together. A request that
-// finds no room is refused before its body is read.
+// How many bytes the bodies of all requests under way may take together, on a node with plenty of
+// memory. A request that finds no room is refused before its body is read.
 const (
 	roomForBodies = 64 << 20
-	roomForOthers = 16 << 20 // the part for requests that renew no lease: as much as may wait to be proposed
-	roomForLight  = 8 << 20  // what light ones may take beyond that; see isLight
+	roomForLight  = 8 << 20 // see Bodies.forLight
 )
 
 // Bodies bounds the memory for the bodies of requests. Heartbeats may use all of it and
 // other requests a part, so that a flood of large requests cannot keep the node from
 // renewing leases.
 type Bodies struct {
-	room, forOthers int64
-	shares          *tenancy.Ledger
+	room      int64
+	forOthers int64 // the part for requests that renew no lease
+	forLight  int64 // what light ones may take beyond that; see isLight
+	shares    *tenancy.Ledger
 
 	mu     sync.Mutex // guards what follows
 	held   int64      // bytes of all bodies
 	others int64      // bytes of those that renew no lease
 }
 
-// NewBodies returns the bound for a server whose largest body has so many bytes. Either
-// kind has room for at least one.
-func NewBodies(largest int64, shares *tenancy.Ledger) *Bodies {
-	return &Bodies{room: max(roomForBodies, 4*largest), forOthers: max(roomForOthers, 2*largest), shares: shares}
+// NewBodies returns the bound for a server. Either kind has room for at least one body of the
+// largest size.
+func NewBodies(limits backend.Limits, shares *tenancy.Ledger) *Bodies {
+	return &Bodies{
+		room:      max(int64(limits.Memory.Renewals(roomForBodies)), 4*limits.MaxBody),
+		forOthers: limits.WriteBytes(),
+		forLight:  max(int64(limits.Memory.Buffer(roomForLight)), 2*wire.MaxBody),
+		shares:    shares,
+	}
 }
 
 // fits returns ErrOverloaded when there is no room for a body of n bytes.
@@ -171,7 +177,7 @@ func (b *Bodies) reserve(n int64, renews, light bool) error {
 func (b *Bodies) whyFull(n int64, renews, light bool) error {
 	forOthers := b.forOthers
 	if light {
-		forOthers += roomForLight
+		forOthers += b.forLight
 	}
 	if b.held+n > b.room || !renews && b.others+n > forOthers {
 		return fmt.Errorf("%w: this node has reached its limit of request bodies in flight; try again, or use another node", backend.ErrOverloaded)

@@ -16,14 +16,14 @@ func TestHeartbeatsHaveCapacityThatOtherBodiesCannotTake(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	bodies, body := NewBodies(s.Limits.MaxBody, s.Shares), strings.Repeat("x", 1<<20-1)
+	bodies, body := NewBodies(s.Limits, s.Shares), strings.Repeat("x", 1<<20-1)
 	var open []*Request
 	read := func(renews bool) error {
 		r := NewRequest(s, httptest.NewRecorder(), httptest.NewRequest("POST", "/", strings.NewReader(body)))
 		open = append(open, r)
 		return r.ReadBody(bodies, renews, 0)
 	}
-	for range roomForOthers >> 20 {
+	for range s.Limits.WriteBytes() >> 20 {
 		if err := read(false); err != nil {
 			t.Fatal(err)
 		}

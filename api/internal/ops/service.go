@@ -81,7 +81,7 @@ func New(c Config) (*Service, error) {
 	log := cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	s := &Service{
 		Node: c.Node, Access: access.NewGuard(c.Access, c.Rates, c.Node, m, log), Limits: limits, Log: log, Metrics: m, RTTs: rtt.New(rtt.MaxHints),
-		Gates: gates, Budgets: budget.NewSet(), Watches: longlived.NewPool("watches", limits.Watches), WatchQuota: longlived.WatchQuota{Limit: limits.NamespaceWatches},
+		Gates: gates, Budgets: budget.NewSet(limits.Memory), Watches: longlived.NewPool("watches", limits.Watches), WatchQuota: longlived.WatchQuota{Limit: limits.NamespaceWatches},
 		shedder: conns.NewShedder(c.Addr, c.Node.Status),
 		host:    cmp.Or(c.Host, "127.0.0.1"),
 	}

@@ -14,28 +14,27 @@ import (
 // the pool.
 const DefaultTenantShare = 90
 
-// Pools that the Node owns. It has at least this capacity.
-var (
-	ReadPool  = tenancy.Pool{Name: "reads that wait for a revision or the leader", Size: 65_536}
-	writePool = tenancy.Pool{Name: "bytes of writes in flight", Size: 16 << 20}
-)
+// ReadPool is a pool that the Node owns. It has at least this capacity.
+var ReadPool = tenancy.Pool{Name: "reads that wait for a revision or the leader", Size: 65_536}
 
 // Write is the part of its tenant's share that a write holds until End.
 type Write struct {
 	shares *tenancy.Ledger
 	tenant tenancy.Tenant
+	pool   tenancy.Pool
 	cost   int64
 }
 
 // BeginWrite charges a write of size bytes to the caller's share. The minimum cost makes the pool
 // stand for the Node's limit of 4,096 commands, too.
 func (s *Service) BeginWrite(who access.Caller, size int) (Write, error) {
-	w := Write{s.Shares, who.Tenant(), max(int64(size), writePool.Size/4096)}
-	return w, s.Shares.Acquire(w.tenant, writePool, w.cost)
+	pool := tenancy.Pool{Name: "bytes of writes in flight", Size: s.Limits.WriteBytes()}
+	w := Write{shares: s.Shares, tenant: who.Tenant(), pool: pool, cost: max(int64(size), pool.Size/4096)}
+	return w, s.Shares.Acquire(w.tenant, pool, w.cost)
 }
 
 // End releases the share.
-func (w Write) End() { w.shares.Release(w.tenant, writePool, w.cost) }
+func (w Write) End() { w.shares.Release(w.tenant, w.pool, w.cost) }
 
 // newShares returns the ledger of the server's pools. It may view the replica.
 func (s *Service) newShares() *tenancy.Ledger {

@@ -28,7 +28,7 @@ type Lists struct {
 
 // NewLists returns handlers with empty caches.
 func NewLists(service *ops.Service) *Lists {
-	return &Lists{Service: service, pages: pagecache.New(pagecache.MaxBytes), silent: sharedScan[silentLeases]{scan: scanSilent}}
+	return &Lists{Service: service, pages: pagecache.New(service.Limits.Memory.Buffer(pagecache.MaxBytes)), silent: sharedScan[silentLeases]{scan: scanSilent}}
 }
 
 // aliveQuery is a decoded GET /v1/alive.

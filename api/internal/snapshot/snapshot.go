@@ -285,7 +285,8 @@ func (s *Reader) keepPart(key string, p *sharedPart) {
 
 // trimKept removes the parts that are too old or beyond maxKeptPartBytes. The caller holds mu.
 func (s *Reader) trimKept() {
-	for len(s.kept) > 0 && (s.keptBytes > maxKeptPartBytes || time.Since(s.kept[0].readAt) >= maxPartAge) {
+	most := s.Limits.Memory.Buffer(maxKeptPartBytes)
+	for len(s.kept) > 0 && (s.keptBytes > most || time.Since(s.kept[0].readAt) >= maxPartAge) {
 		old := s.kept[0]
 		s.kept[0] = keptPart{}
 		s.kept = s.kept[1:]

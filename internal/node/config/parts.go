@@ -3,6 +3,7 @@ package config
 import (
 	"net/netip"
 
+	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/consul"
 	"github.com/rollcall/rollcall/api/dns"
 	"github.com/rollcall/rollcall/internal/membership"
@@ -59,6 +60,17 @@ func (c *Config) OwnerMailLimit() uint64 {
 	return registry.DefaultOwnerMail
 }
 
+// APILimits returns the limits of the HTTP API.
+func (c *Config) APILimits() api.Limits {
+	return api.Limits{
+		MaxBody: c.MaxBody, MinTTL: c.MinTTL, MaxTTL: c.MaxTTL, DefaultTTL: c.DefaultTTL, MaxPingTTL: c.MaxPingTTL,
+		MaxMessage: c.Mail.MaxMessage, Watches: c.MaxWatches, Sessions: c.MaxSessions,
+		NamespaceWatches: c.Quotas.Watches, TenantShare: c.Quotas.TenantShare,
+		OwnerLeases: c.Owners.Leases, OwnerSessions: c.Owners.Sessions, OwnerWatches: c.Owners.Watches,
+		Memory: c.Memory,
+	}
+}
+
 // DNSConfig returns the settings of the DNS server, without its node.
 func (c *Config) DNSConfig() dns.Config {
 	advertised, _ := netip.ParseAddr(c.Advertise) // a host name gives none
@@ -73,6 +85,6 @@ func (c *Config) DNSConfig() dns.Config {
 func (c *Config) ConsulConfig() consul.Config {
 	return consul.Config{
 		Datacenter: c.Consul.Datacenter, Namespace: c.Consul.Namespace, NodeName: c.Consul.Node, ShortIndexes: c.Consul.ShortIndexes,
-		MinTTL: c.MinTTL, MaxTTL: c.MaxTTL, MaxWaiters: c.MaxWatches, Registry: c.Registry, Logger: c.Logger.With("part", "consul"),
+		MinTTL: c.MinTTL, MaxTTL: c.MaxTTL, MaxWaiters: c.MaxWatches, Memory: c.Memory, Registry: c.Registry, Logger: c.Logger.With("part", "consul"),
 	}
 }

@@ -1,6 +1,8 @@
 package raftlog
 
 import (
+	"cmp"
+
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/raftstore/internal/format"
@@ -10,7 +12,8 @@ import (
 // Keeping them in memory saves reading and decoding them.
 const (
 	windowEntries = 1024
-	// WindowBytes bounds the data and extensions of the entries that stay in memory.
+	// WindowBytes bounds the data and extensions of the entries that stay in memory, unless
+	// Store.LimitCache sets another size.
 	WindowBytes = 16 << 20
 )
 
@@ -20,6 +23,14 @@ type window struct {
 	entries []raft.Log // a part of room
 	room    []raft.Log // allocated once, so that its size does not depend on when the log was cut
 	bytes   int
+	limit   int // of bytes; 0 is WindowBytes
+}
+
+// LimitCache sets how many bytes of the newest entries stay in memory.
+func (s *Store) LimitCache(bytes int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cache.limit = bytes
 }
 
 func (w *window) get(index uint64, l *raft.Log) bool {
@@ -41,7 +52,8 @@ func (w *window) push(l *raft.Log) {
 	}
 	w.entries = append(w.entries, *l)
 	w.bytes += format.PayloadSize(l)
-	for len(w.entries) > windowEntries || (w.bytes > WindowBytes && len(w.entries) > 1) {
+	limit := cmp.Or(w.limit, WindowBytes)
+	for len(w.entries) > windowEntries || (w.bytes > limit && len(w.entries) > 1) {
 		w.dropOldest()
 	}
 }
