@@ -85,7 +85,7 @@ var nodeTopics = []topic{
 	{"Alerts", "notify test-notify dashboard-url"},
 	{"Security", "secret-file secret-mode insecure allow-no-secret tls-cert tls-key allowed-hosts allowed-origins audit-log"},
 	{"Logs and monitoring", "log-level log-format monitor-addr service-metrics metrics-name-all debug-addr"},
-	{"Cluster", "join bootstrap-expect edge max-voters dead-node-after grow-after when-removed hold-rules raft-multiplier snapshot-bytes"},
+	{"Cluster", "join bootstrap-expect edge max-voters dead-node-after grow-after quorum-wait when-removed hold-rules raft-multiplier snapshot-bytes"},
 	{"Backups", "backup-dir backup-interval backup-keep"},
 	{"Leases", "default-ttl min-ttl max-ttl max-ping-ttl protection"},
 	{"History", "event-age event-max event-bytes certificate-age certificate-max incident-age"},

@@ -256,6 +256,7 @@ const (
 	methodRefuse        = "refuse"
 	methodRemove        = "remove"
 	methodRetire        = "retire"
+	methodStopTurn      = "stop-turn"
 	methodTransfer      = "transfer"
 	methodTransferTo    = "transfer-to"
 )

@@ -161,6 +161,8 @@ type Config struct {
 	// nothing by itself for seconds. Then it probably cannot open connections to this
 	// node. Default: false for all servers.
 	CannotReachLeader func(serverID string) bool
+	// Ready says whether this node serves clients. Default: true.
+	Ready func() bool
 	// OnRefused is called when this process has to stop, because another one has its
 	// name or because its node was removed or fenced. It may be called several times, must
 	// not block, and must not wait for Run.
@@ -175,6 +177,9 @@ func (c *Config) setDefaults() {
 	c.Interval = cmp.Or(c.Interval, 500*time.Millisecond)
 	if c.CannotReachLeader == nil {
 		c.CannotReachLeader = func(string) bool { return false }
+	}
+	if c.Ready == nil {
+		c.Ready = func() bool { return true }
 	}
 	if c.Fence == nil {
 		c.Fence = &Fence{dir: c.Dir}
@@ -209,6 +214,7 @@ type Membership struct {
 	names     nameGuard
 	founding  *founding
 	reconcile reconciler
+	turn      *stopTurn
 	warn      *loglimit.Limiter
 	opened    time.Time
 
@@ -254,11 +260,13 @@ func New(c Config) (*Membership, error) {
 	}
 	m.names = nameGuard{peers: c.Peers, processes: c.Gossip.Processes, servers: c.Store.Servers, onRefused: c.OnRefused}
 	m.reconcile = m.newReconciler()
+	m.turn = &stopTurn{config: &m.config}
 	m.founding.registerHandlers(c.Peers)
 	adopter{m.founding}.registerHandler(c.Peers)
 	m.names.registerHandler(c.Peers)
 	m.registerOperatorCalls()
 	c.Peers.HandleCall(methodRetire, m.handleRetire)
+	c.Peers.HandleCall(methodStopTurn, m.turn.handlePoll)
 	rejoiner{&m.config}.registerHandler()
 	c.Peers.HandlePredecessorDial(m.handlePredecessorDial)
 	m.refreshAddresses()

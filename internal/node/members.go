@@ -29,6 +29,7 @@ func (n *Node) openMembers() (err error) {
 		Removals:          removalLog{n},
 		Contact:           n.contactOf,
 		CannotReachLeader: n.cannotReachLeader,
+		Ready:             func() bool { return n.Status().Ready == nil },
 		OnRefused:         n.stopWithError,
 		Failing:           &n.failing,
 		Logger:            n.log.With("part", "membership"),

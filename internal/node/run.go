@@ -51,6 +51,7 @@ func (n *Node) Run(ctx context.Context) error {
 	parts.Go(n.serveConsul)
 	select {
 	case <-ctx.Done():
+		n.members.AwaitTurnToStop(n.ctx, n.cfg.QuorumWait)
 		n.stopGracefully()
 	case <-n.stopping:
 		if errors.Is(context.Cause(n.ctx), membership.ErrRemoved) {

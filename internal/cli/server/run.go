@@ -84,7 +84,7 @@ func serveNode(ctx context.Context, cfg config.Config, debugAddr string, state *
 	}
 	reloads.attach(n)
 	defer reloads.attach(nil)
-	taskCtx, cancel := context.WithCancel(ctx)
+	taskCtx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // the node may serve for quorum-wait after ctx ends
 	var tasks sync.WaitGroup
 	tasks.Go(func() { state.Observe(taskCtx, n) })
 	tasks.Go(func() { tuneGarbageCollector(taskCtx) })

@@ -60,6 +60,9 @@ type Config struct {
 	// GrowAfter is how long two more nodes wait for their votes if the cluster has as many
 	// voters as their BootstrapExpect. Until then they count as replacements.
 	GrowAfter time.Duration
+	// QuorumWait is how long a voter that is told to stop keeps serving while the quorum needs
+	// it. The default is 0, because a script that stops the nodes in turn would wait for it.
+	QuorumWait time.Duration
 	// HoldRules keeps the rules level of the whole cluster from rising until an operator raises
 	// it, so that an upgrade can be rolled back. Newer features stay off meanwhile.
 	HoldRules bool

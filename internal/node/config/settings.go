@@ -47,6 +47,7 @@ func (c *Config) Settings() []Setting {
 		row("raft-multiplier", &c.TimeoutMultiplier, 1, "lengthens the election timeout of 1s by 300ms per step above 1, or shortens it in proportion", between(0.5, 50)),
 		row("dead-node-after", &c.DeadNodeAfter, time.Hour, "remove a voter that has been unreachable for this long"),
 		row("grow-after", &c.GrowAfter, 30*time.Minute, "how long two more nodes count as replacements, and get no additional votes, if the cluster has as many voters as their --bootstrap-expect"),
+		row("quorum-wait", &c.QuorumWait, 0, "how long a voter keeps serving after SIGTERM while the quorum needs it; the supervisor must wait 30s longer", atLeast(time.Duration(0))),
 		row("hold-rules", &c.HoldRules, false, "keep the cluster's rules level after an upgrade, so that a rollback stays possible, until rollcall cluster raise-rules"),
 		row("allowed-hosts", &c.AllowedHosts, nil, "host names that clients may use, besides IPs, localhost and the advertised names").ofNames(),
 
