@@ -81,8 +81,7 @@ func TestScalingLosesNothing(t *testing.T) {
 	holder := r.startServiceHolder()
 
 	wantRefusal(t, r.apply("replicas=5"), "grow to 3 replicas first")
-	must(t, r.apply("replicas=3"))
-	pods = r.awaitPods(3, pods...)
+	pods = r.growToThree(pods[0])
 	must(t, r.apply("replicas=5"))
 	pods = r.awaitPods(5, pods...) // five nodes may share machines, so the pods change
 	r.awaitVoters(5)

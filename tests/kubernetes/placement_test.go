@@ -35,6 +35,7 @@ func TestPlacement(t *testing.T) {
 		"a drained pod waits for a free machine":         placeAfterDrain,
 		"one machine is enough":                          placeOnOneMachine,
 		"an upgrade spares pods that share their worker": placeOnOneWorker,
+		"an upgrade waits for a pod without a machine":   upgradeWhileAPodIsDown,
 	} {
 		t.Run(name, func(t *testing.T) { scenario(c.in(t)) })
 	}

@@ -27,6 +27,7 @@ func TestWrongValuesAreRefusedWithAdvice(t *testing.T) {
 		"settings.data_dir=/x":    "the chart decides it",
 		"settings.backup-dir=/x":  "backups.enabled",
 		"settings.allowed-hosts=": "allowedHosts",
+		"settings.quorum-wait=1m": "quorumWaitSeconds",
 
 		"extraEnv[0].name=ROLLCALL_DATA_DIR":                   "remove ROLLCALL_DATA_DIR from extraEnv",
 		"extraEnv[0].name=ROLLCALL_CONFIG":                     "use the value settings",
@@ -42,6 +43,8 @@ func TestWrongValuesAreRefusedWithAdvice(t *testing.T) {
 func TestOptionalValuesAreRendered(t *testing.T) {
 	for values, want := range map[string]string{
 		"podMonitor.enabled=true":             "kind: PodMonitor",
+		"quorumWaitSeconds=0":                 "ROLLCALL_QUORUM_WAIT, value: 0s",
+		"quorumWaitSeconds=null":              "terminationGracePeriodSeconds: 930",
 		"tlsSecret=web":                       `secretName: "web"`,
 		"notifySecret=slack":                  `secretKeyRef: {name: "slack", key: notify}`,
 		"allowedHosts={a.example}":            `"a.example,rollcall,`,

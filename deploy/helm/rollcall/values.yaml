@@ -10,6 +10,10 @@ image:
 # 1, 3 or 5. Remove nodes from the cluster before you lower it.
 replicas: 3
 
+# How long a deleted pod keeps serving while the quorum needs it. It should outlast the reboot of a machine.
+# A sidecar that ignores SIGTERM delays every stop by as much.
+quorumWaitSeconds: 900
+
 # A Secret whose key cluster.secret holds the output of `rollcall secret new`. Without it the first
 # install generates one. Required with `helm template` and with tools that use it, such as Argo CD.
 existingSecret: ""

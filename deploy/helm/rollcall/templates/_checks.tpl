@@ -11,7 +11,7 @@
   {{- fail (printf "%s cannot be the name of a service: set fullnameOverride to a name that begins with a letter and has only a-z, 0-9 and -" $name) }}
 {{- end }}
 {{- $instead := dict "allowed-hosts" "allowedHosts" "backup-dir" "backups.enabled" "bootstrap-expect" "replicas" "max-voters" "replicas"
-  "secret-file" "existingSecret" "tls-cert" "tlsSecret" "tls-key" "tlsSecret" "config" "settings" }}
+  "secret-file" "existingSecret" "tls-cert" "tlsSecret" "tls-key" "tlsSecret" "config" "settings" "quorum-wait" "quorumWaitSeconds" }}
 {{- $fixed := list "node-id" "advertise" "join" "edge" "data-dir" "http-addr" "raft-addr" "gossip-addr" "monitor-addr" "when-removed" }}
 {{- $given := dict }}
 {{- range $key, $_ := .Values.settings }}
@@ -40,7 +40,7 @@
 {{- end }}
 {{- end }}
 
-{{/* Refuses an upgrade that would fail halfway or endanger the quorum. Without a connection to Kubernetes it checks nothing. */}}
+{{/* Refuses an upgrade that would fail halfway, or scale unsafely. Without a connection to Kubernetes it checks nothing. */}}
 {{- define "rollcall.checkUpgrade" -}}
 {{- $name := include "rollcall.name" . }}
 {{- $namespace := .Release.Namespace }}
@@ -61,10 +61,7 @@
   {{- /* A removed node is not ready. Neither is any node without a quorum, so the remaining ones have to be. */}}
   {{- range $i := until (ternary $old 0 (lt $new $old)) }}
     {{- $pod := printf "%s-%d" $name $i }}
-    {{- $ready := false }}
-    {{- range dig "status" "conditions" list (lookup "v1" "Pod" $namespace $pod) }}
-      {{- $ready = or $ready (and (eq .type "Ready") (eq .status "True")) }}
-    {{- end }}
+    {{- $ready := include "rollcall.isReady" (lookup "v1" "Pod" $namespace $pod) }}
     {{- if and $ready (ge $i $new) }}
       {{- fail (printf "cannot lower replicas: %s is still a member. Run `rollcall cluster remove %s`, and wait until the pod is not ready" $pod $pod) }}
     {{- else if and (not $ready) (lt $i $new) }}
