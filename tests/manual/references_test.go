@@ -23,7 +23,7 @@ var foreignNames = []string{
 	"Ki", "KiB", "Web",  // values in examples
 	"--nodes",                                         // docs/examples/chat
 	"tlsSecret", "notifySecret", "podMonitor.enabled", // the Helm chart
-	"extraEnv", "extraVolumes", "extraVolumeMounts", "initContainers", "nodeSelector", "spread.keepApart",
+	"extraEnv", "extraVolumes", "extraVolumeMounts", "initContainers", "nodeSelector", "spread.keepApart", "quorumWaitSeconds",
 }
 
 // TestPagesNameOnlyWhatExists checks every Markdown file of the project: its links, and the
