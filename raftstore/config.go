@@ -59,7 +59,7 @@ type Config struct {
 	OnLeader func()
 	// OnHung is called with true when Raft has waited 2 s for the disk or is stuck (see
 	// Store.Stuck), and with false when it continues. In between the node must drop its
-	// Raft traffic, so that the others elect another leader.
+	// Raft traffic, so that the others elect another leader. See Store.WaitsForDisk for the exception.
 	OnHung func(hung bool)
 	// OnFatal is called once, with an error after which the node must stop: the process
 	// should report it and exit. The call comes from a goroutine of its own or from the

@@ -33,6 +33,45 @@ func (s *seam) inject(op string) error {
 	return s.err
 }
 
+// addSecondVoter gives a store of openSingle a follower that votes.
+func addSecondVoter(t *testing.T, s *Store) {
+	t.Helper()
+	c := &cluster{t: t, root: t.TempDir(), nodes: make(map[string]*member)}
+	second, first := c.open("second"), s.cfg.Transport.(*raft.InmemTransport)
+	t.Cleanup(c.close)
+
+	first.Connect("second", second.transport)
+	second.transport.Connect(first.LocalAddr(), first)
+	must(t, s.AddVoter(second.id, "second"))
+}
+
+func TestSoleVoterWaitsForItsDisk(t *testing.T) {
+	for _, op := range []string{"log append", "note applied", "image write"} {
+		synctest.Test(t, func(t *testing.T) {
+			s := openSingle(t, t.TempDir(), func(c *Config) {
+				c.OnHung = func(bool) { t.Errorf("%s: got a report of a hang, want none", op) }
+				c.OnFatal = func(err error) { t.Errorf("%s: got the fatal error %v, want none", op, err) }
+			})
+			disk := &seam{op: op, stall: make(chan struct{})}
+			s.disk.Inject(disk.inject)
+
+			p := s.Propose(entry(grant("a")))
+			<-time.After(2 * watchdog.BackgroundTimeout)
+			if !s.WaitsForDisk() || s.Stuck() != nil {
+				t.Errorf("%s: got waiting %t and stuck %v, want only waiting", op, s.WaitsForDisk(), s.Stuck())
+			}
+
+			close(disk.stall)
+			_, err := p.Wait()
+			must(t, err)
+			<-time.After(time.Second)
+			if s.WaitsForDisk() {
+				t.Errorf("%s: got waiting after the thaw, want it to end", op)
+			}
+		})
+	}
+}
+
 func TestHungDiskIsTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hung, fatal := make(chan bool, 9), make(chan error, 9)
@@ -40,6 +79,7 @@ func TestHungDiskIsTold(t *testing.T) {
 			c.OnHung = func(h bool) { hung <- h }
 			c.OnFatal = func(err error) { fatal <- err }
 		})
+		addSecondVoter(t, s)
 		disk := &seam{op: "log append", stall: make(chan struct{})}
 		s.disk.Inject(disk.inject)
 

@@ -79,7 +79,7 @@ func (s *Store) replay() {
 	}
 	m.onCommitted = func(at logPosition) {
 		s.progress.NoteCommitted(at.index, at.term)
-		note.write(at)
+		s.disk.Time("note "+appliedName, func() { note.write(at) })
 	}
 }
 

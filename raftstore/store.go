@@ -129,6 +129,7 @@ func newStore(cfg Config) *Store {
 	s.metrics = newMetrics(s)
 	s.disk.OnHung, s.disk.OnFatal, s.disk.Observe = cfg.OnHung, s.reportFatal, s.metrics.observeDiskCall
 	s.disk.Stuck = s.Stuck
+	s.disk.MayWait, s.disk.OnWaiting = s.IsSoleVoter, s.logDiskWait
 	s.disk.Interval = cfg.idlePeriod(watchdog.CheckEvery)
 	s.image.maxRecords = int(cfg.Memory.ForTransaction() / heapPerWrittenRecord)
 	s.log.LimitCache(cfg.cachedLogBytes())

@@ -82,6 +82,9 @@ func (d *stuckDetector) check(probeTaken bool) error {
 	if applied != d.applied || applied >= s.Committed() {
 		d.applyIdle = 0
 	}
+	if s.WaitsForDisk() {
+		d.loopIdle, d.applyIdle = 0, 0
+	}
 	d.writes, d.applied = writes, applied
 	switch scale := max(1, s.cfg.Multiplier/float64(s.cfg.Calm)); {
 	case float64(d.loopIdle) >= scale*loopStuckChecks:

@@ -148,6 +148,9 @@ type Config struct {
 	// MayDefer reports whether a command of this node is one of a crowd, and may wait for the rest of it
 	// for up to deferStep. Any other batch takes it along. Default: no command may.
 	MayDefer func(registry.Command) bool
+	// Refusal returns an error while the sink is known to commit nothing. New requests get it at once,
+	// so that their retries do not fill the queues. It must be cheap. Default: no refusal.
+	Refusal func() error
 	// Patience is how long any request waits at most, whatever its context permits; 0
 	// means without limit. It costs less than a context with a deadline.
 	Patience time.Duration
@@ -167,6 +170,9 @@ func (c *Config) withDefaults() {
 	c.MaxCommandBytes = cmp.Or(c.MaxCommandBytes, 16<<20)
 	c.MaxBurials = cmp.Or(c.MaxBurials, 8192)
 	c.MaxLinger = cmp.Or(c.MaxLinger, 20*time.Millisecond)
+	if c.Refusal == nil {
+		c.Refusal = func() error { return nil }
+	}
 }
 
 // Collector holds the requests that wait to be proposed, and the batches that were sent
@@ -310,15 +316,18 @@ func (c *Collector) appendUnit(u *unit) {
 
 // checkRoom returns an error if a unit with that load may not wait.
 func (c *Collector) checkRoom(l load) error {
-	switch {
-	case c.closed:
+	if c.closed {
 		return errStopped
-	case c.cfg.hasRoom(c.waiting, l):
-		return nil
-	case l.hasRenewals():
-		c.noteOutcome(c.attached, ErrOverloaded)
 	}
-	return ErrOverloaded
+
+	err := c.cfg.Refusal()
+	if err == nil && !c.cfg.hasRoom(c.waiting, l) {
+		err = ErrOverloaded
+	}
+	if err != nil && l.hasRenewals() {
+		c.noteOutcome(c.attached, err)
+	}
+	return err
 }
 
 // insertUnit and removeUnit change a queue, and c.waiting, the sum of all loads.

@@ -73,7 +73,7 @@ func (n *Node) leaderReadIndex(ctx context.Context, linearizable bool) (uint64, 
 	if n.Crowded() {
 		return 0, toAPIError(fmt.Errorf("%w: too many renewals are waiting on %s", collector.ErrOverloaded, n.cfg.NodeID))
 	}
-	if !linearizable && n.makesProgress() && n.store.HoldsLease(term) {
+	if !linearizable && n.mayServeReads() && n.store.HoldsLease(term) {
 		n.store.SetThrifty(false) // a follower may wait for this index
 		return n.store.Applied(), nil
 	}
@@ -81,9 +81,10 @@ func (n *Node) leaderReadIndex(ctx context.Context, linearizable bool) (uint64, 
 	return index, toAPIError(err)
 }
 
-// makesProgress reports whether this node applies entries, and its disk takes writes in time.
-func (n *Node) makesProgress() bool {
-	return n.store.Stuck() == nil && n.store.DiskWait() < registry.StallAfter
+// mayServeReads reports whether this leader applies entries, and its disk takes writes in time. A slow
+// disk makes others elect a successor, unless there are no other voters.
+func (n *Node) mayServeReads() bool {
+	return n.store.Stuck() == nil && (n.store.DiskWait() < registry.StallAfter || n.store.IsSoleVoter())
 }
 
 // AwaitRevision waits until this replica has applied that revision.

@@ -133,6 +133,8 @@ func toAPIError(err error) error {
 	switch {
 	case err == nil:
 		return nil
+	case errors.Is(err, errFrozen):
+		return frozenProblem()
 	case errors.Is(err, collector.ErrOverloaded):
 		return apiError{err, api.ErrOverloaded}
 	case errors.Is(err, collector.ErrNoLeader):
@@ -216,5 +218,6 @@ func (l *laterBeat) BeatDone(token uint64, r registry.BeatResult, at collector.C
 	}
 }
 
-// Crowded tells whether so many renewals wait that everything else is refused.
-func (n *Node) Crowded() bool { return n.collector.ShedsCommands() }
+// Crowded tells whether so many renewals wait that everything else is refused. Refusing reads
+// would not help renewals that wait for a frozen disk.
+func (n *Node) Crowded() bool { return !n.WaitsForDisk() && n.collector.ShedsCommands() }

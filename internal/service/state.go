@@ -20,6 +20,7 @@ type Node interface {
 	Status() api.Status
 	Probe(context.Context)
 	Installing() bool
+	WaitsForDisk() bool
 	Applied() uint64
 	Behind() bool
 }
@@ -85,11 +86,11 @@ func (s *State) Observe(ctx context.Context, n Node) {
 	defer s.update(func() { s.node, s.idle = nil, errStopping })
 	go s.probe(ctx, n) // not awaited, because a deadlocked node never returns from Probe
 	for backoff.AwaitTick(ctx, checkInterval) {
-		installing := n.Installing()
+		excused := n.Installing() || n.WaitsForDisk()
 		s.update(func() {
 			s.blocked++
 			s.stagnant++
-			if installing {
+			if excused {
 				s.blocked, s.stagnant = 0, 0
 			}
 		})

@@ -17,7 +17,7 @@ var errNoLeader = errors.New("no leader is known")
 type vitals struct {
 	status                      api.Status
 	blocked, installing, behind bool
-	applying                    bool
+	applying, frozen            bool
 }
 
 type fakeNode struct {
@@ -40,6 +40,7 @@ func (n *fakeNode) get() vitals {
 
 func (n *fakeNode) Status() api.Status { return n.get().status }
 func (n *fakeNode) Installing() bool   { return n.get().installing }
+func (n *fakeNode) WaitsForDisk() bool { return n.get().frozen }
 func (n *fakeNode) Behind() bool       { return n.get().behind }
 
 func (n *fakeNode) Probe(ctx context.Context) {
@@ -75,6 +76,7 @@ func TestHealthDependsOnTheNodeAlone(t *testing.T) {
 		"no quorum":                     {vitals{status: api.Status{Ready: errNoLeader}}, nil},
 		"deadlock":                      {vitals{blocked: true}, errBlocked},
 		"blocked by a long snapshot":    {vitals{blocked: true, installing: true}, nil},
+		"blocked by a frozen disk":      {vitals{blocked: true, frozen: true}, nil},
 		"Raft's loop makes no progress": {vitals{status: api.Status{Ready: stuck, Stuck: stuck}}, stuck},
 	} {
 		synctest.Test(t, func(t *testing.T) {

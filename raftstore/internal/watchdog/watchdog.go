@@ -3,7 +3,7 @@
 // A Raft leader whose disk hangs stays leader for ever, because its goroutines for replication
 // continue to send heartbeats (hashicorp/raft#503). So the watchdog reports a hung disk to the node,
 // which then drops Raft's traffic, and the others elect another leader. If the disk stays hung, the
-// node stops.
+// node stops. A sole voter has no successor, so it waits for its disk instead.
 package watchdog
 
 import (
@@ -13,6 +13,7 @@ import (
 	"io/fs"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -51,6 +52,13 @@ type Watchdog struct {
 	Stuck    func() error // reports hangs that are not the disk's; may be nil
 	OnFatal  func(error)
 	Observe  func(op string, took time.Duration) // may be nil
+
+	// MayWait reports whether the node waits for a hung disk. Neither OnHung nor OnFatal then hears of
+	// the hang, and OnWaiting is told when it begins and ends. Both may be nil.
+	MayWait   func() bool
+	OnWaiting func(waiting bool)
+
+	waiting atomic.Bool // see Waiting
 
 	mu                sync.Mutex            // guards the fields below
 	inject            func(op string) error // see Inject; may be nil
@@ -108,6 +116,19 @@ func (w *Watchdog) Read(op string, f func() error) error {
 // ReadInBackground runs a read that Raft does not wait for, see WriteInBackground.
 func (w *Watchdog) ReadInBackground(op string, f func() error) error {
 	return w.runCall(diskCall{op: op, since: time.Now(), background: true, reads: true}, f)
+}
+
+// Time runs a call that may block like a write that Raft waits for, but that nothing depends on. It
+// counts only if it hangs.
+func (w *Watchdog) Time(op string, f func()) {
+	c := diskCall{op: op, reads: true}
+	id, inject, _ := w.beginCall(c) // only writes are refused
+	defer w.endCall(id, c)
+
+	if inject != nil {
+		_ = inject(op) // it may block, but the call cannot fail
+	}
+	f()
 }
 
 // runCall runs one call and records how long it took and how it ended.
@@ -326,12 +347,22 @@ func (w *Watchdog) Watch(ctx context.Context) {
 // exceeded its time limit. It returns whether the disk hangs now.
 func (w *Watchdog) checkCalls(was bool) (hung bool) {
 	w.advanceRunTime()
-	hung = w.LongestWait() > HungAfter || w.Stuck != nil && w.Stuck() != nil
+	overdue, took := w.overdueCall()
+	blocked := w.LongestWait() > HungAfter
+	waiting := (blocked || took > 0) && w.MayWait != nil && w.MayWait()
+	if w.waiting.Swap(waiting) != waiting && w.OnWaiting != nil {
+		w.OnWaiting(waiting)
+	}
+
+	hung = !waiting && (blocked || w.Stuck != nil && w.Stuck() != nil)
 	if hung != was && w.OnHung != nil {
 		w.OnHung(hung)
 	}
-	if c, took := w.overdueCall(); took > 0 {
-		w.ReportFatal(fmt.Errorf("%w: %s has hung for %s", ErrDisk, describe(c.op), took.Round(time.Millisecond)))
+	if took > 0 && !waiting {
+		w.ReportFatal(fmt.Errorf("%w: %s has hung for %s", ErrDisk, describe(overdue.op), took.Round(time.Millisecond)))
 	}
 	return hung
 }
+
+// Waiting reports whether the disk hung at the last check, and the node waits for it.
+func (w *Watchdog) Waiting() bool { return w.waiting.Load() }
