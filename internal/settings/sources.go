@@ -66,7 +66,7 @@ func readSettings(flags *pflag.FlagSet, file string) (map[string]fileValue, erro
 	if file == "" {
 		return nil, nil
 	}
-	text, err := textfile.Read(file, textfile.MaxSize)
+	text, err := textfile.Read(file, yamlfile.MaxSize)
 	if err != nil {
 		return nil, fmt.Errorf("read configuration: %w", err)
 	}

@@ -23,8 +23,6 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/yamlfile"
 )
 
-const maxFileBytes = 1 << 20
-
 // Service is one service of a file, or a check beside the services.
 type Service struct {
 	Place   string // file and line
@@ -66,7 +64,7 @@ func Read(path string) (c Contents, err error) {
 		return c, fmt.Errorf("read the services: %w", err)
 	}
 	for _, file := range files {
-		content, err := textfile.Read(file, maxFileBytes)
+		content, err := textfile.Read(file, yamlfile.MaxSize)
 		if err != nil {
 			return c, fmt.Errorf("read the services: %w", err)
 		}

@@ -19,9 +19,6 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/yamlfile"
 )
 
-// maxFile limits a file of expectations, in bytes. It is several times what a namespace can have.
-const maxFile = 4 << 20
-
 // readFile returns the expectations in a file, or in stdin if the name is -, and the place of each.
 func readFile(name string, in io.Reader) (list []wire.Expectation, places []string, _ error) {
 	if name == "-" {
@@ -34,16 +31,9 @@ func readFile(name string, in io.Reader) (list []wire.Expectation, places []stri
 		defer file.Close()
 		in = file
 	}
-	raw, err := io.ReadAll(io.LimitReader(in, maxFile+1))
+	text, err := textfile.ReadStream(name, in, yamlfile.MaxExpectationsSize)
 	if err != nil {
 		return nil, nil, err
-	}
-	if len(raw) > maxFile {
-		return nil, nil, fmt.Errorf("%s is larger than %d bytes: check that it is the right file", name, maxFile)
-	}
-	text, err := textfile.Normalize(raw)
-	if err != nil {
-		return nil, nil, fmt.Errorf("%s: %w", name, err)
 	}
 
 	items, err := parseItems(text)

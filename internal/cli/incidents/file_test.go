@@ -62,7 +62,7 @@ func TestMistakesInAFileNameTheirLine(t *testing.T) {
 		head + "\tmin: 3\n":                  "line ",
 		head + "---\n" + head:                "line 3: a second document",
 		head + "---\n---\n" + head:           "line 4: a second document",
-		strings.Repeat(" ", maxFile+1):       "is larger than",
+		strings.Repeat(" ", 4<<20+1):         "is larger than",
 	} {
 		if _, _, err := readFile("-", strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.80q: got %v, want %s", text, err, want)

@@ -20,7 +20,7 @@ const (
 	replacementCharacter = "\ufffd"
 )
 
-// MaxSize is the limit for files that have no smaller one, such as settings and certificates.
+// MaxSize is the limit for files that have no smaller one, such as certificates.
 const MaxSize = 64 << 20
 
 var (
@@ -35,17 +35,22 @@ func Read(path string, limit int) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	content, err := io.ReadAll(io.LimitReader(f, int64(limit)+1))
+	return ReadStream(path, f, limit)
+}
+
+// ReadStream is Read for an open file or a pipe. Its errors use the name.
+func ReadStream(name string, r io.Reader, limit int) ([]byte, error) {
+	content, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
 	if err != nil {
 		return nil, err
 	}
 	if len(content) > limit {
-		return nil, fmt.Errorf("%s is larger than %d bytes: check that it is the right file", path, limit)
+		return nil, fmt.Errorf("%s is larger than %d bytes: check that it is the right file, and shorten it", name, limit)
 	}
 
 	text, err := Normalize(content)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	return text, nil
 }

@@ -31,6 +31,10 @@ func (e *expander) expand(n *yaml.Node, depth int) (*yaml.Node, error) {
 		return nil, err
 	}
 
+	if n.Kind == yaml.ScalarNode && e.alias == nil { // its only occurrence needs no copy
+		return n, nil
+	}
+
 	result := &yaml.Node{Kind: n.Kind, Style: n.Style, Tag: n.Tag, Value: n.Value, Line: n.Line}
 	for _, child := range n.Content {
 		child, err := e.expand(child, depth+1)

@@ -49,6 +49,9 @@ func Parse(text []byte) ([]Document, error) { return ParseEdited(text, func(*yam
 
 // ParseEdited is [Parse], but lets edit change each root while it still has its aliases and merge keys.
 func ParseEdited(text []byte, edit func(root *yaml.Node)) ([]Document, error) {
+	if err := checkDensity(text); err != nil {
+		return nil, err
+	}
 	nodes, err := decode(text)
 	if err != nil {
 		return nil, explain(text)
