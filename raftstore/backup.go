@@ -148,6 +148,19 @@ func ReadBackupInfo(r io.Reader) (BackupInfo, error) {
 	return newBackupInfo(h), nil
 }
 
+// ReadBackupCluster returns the cluster id from the header of a backup, even of a newer rules level.
+// The error wraps ErrNewerFormat if the header itself is too new.
+func ReadBackupCluster(r io.Reader) (string, error) {
+	h, err := format.ReadHeader(r)
+	switch {
+	case err != nil && !errors.Is(err, registry.ErrNewerRules):
+		return "", err
+	case !h.IsBackup():
+		return "", errNotBackup
+	}
+	return h.ClusterID, nil
+}
+
 var errNotBackup = errors.New("this is the snapshot of a node, not a backup made by rollcall cluster backup")
 
 // checkFrame reads the whole stream and verifies its header, length and checksum.

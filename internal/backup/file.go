@@ -21,17 +21,11 @@ func Describe(b raftstore.BackupInfo) wire.Backup {
 	}
 }
 
-// Saved describes a file that Save has written.
+// Saved describes a file that Target.Save has written.
 type Saved struct {
 	raftstore.BackupInfo
 	// Newer is set if a newer version made the backup, so that only its checksums were verified.
 	Newer error
-}
-
-// Save creates a file of mode 0600 with the backup that write produces. The file gets its name
-// only after it is synced, read back and verified.
-func Save(ctx context.Context, path string, write func(io.Writer) error) (Saved, error) {
-	return save(ctx, path, write, raftstore.CheckBackup)
 }
 
 // checker is raftstore.CheckBackup or raftstore.ScanBackup.

@@ -240,12 +240,12 @@ func TestNoDirectoryMeansNoMetrics(t *testing.T) {
 func TestInterruptedVerificationDoesNotBlameTheBackup(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *fakeNode) {
 		ctx, cancel := context.WithCancel(t.Context())
-		_, err := Save(ctx, n.dir, func(w io.Writer) error {
+		_, err := save(ctx, n.dir, func(w io.Writer) error {
 			defer cancel()
 			b, _, _ := n.Copy(ctx)
 			_, err := io.Copy(w, b)
 			return err
-		})
+		}, raftstore.CheckBackup)
 		if err == nil || err.Error() != context.Canceled.Error() {
 			t.Errorf("got %v", err)
 		}

@@ -36,7 +36,8 @@ func newBackupCmd() *cobra.Command {
 		Use:   "backup FILE|-",
 		Short: "Save the cluster's state to a file, or verify such a file",
 		Long: `Save a consistent copy of the cluster's state: leases, end records, events and messages. The file gets its name only
-after it is complete, synced to disk and verified. Standard output and pipes get it unverified.
+after it is complete, synced to disk and verified. It replaces only an empty file, or a backup of the same cluster.
+Standard output and pipes get the backup unverified.
 A secured cluster requires an admin token, or one from rollcall token create --backup.`,
 		Args: command.RequireArgs(1, 1, "FILE, or - for standard output"),
 	}, func(cmd *cobra.Command, r *command.Client, args []string) error {
@@ -88,8 +89,11 @@ func (c *backupCommand) saveToFile(cmd *cobra.Command, r *command.Client, name s
 	if err != nil {
 		return err
 	}
+	target := backup.Target{Path: name}
 	if stream != nil {
 		defer stream.Close()
+	} else if err := target.Check(); err != nil {
+		return fmt.Errorf("the backup was not saved: %w", err)
 	}
 	query := url.Values{"consistency": {c.consistency}}
 	body, header, err := r.Bulk(cmd.Context(), "GET", wire.PathSnapshot, query, nil)
@@ -101,7 +105,7 @@ func (c *backupCommand) saveToFile(cmd *cobra.Command, r *command.Client, name s
 	if stream != nil {
 		return copyStream(cmd, command.Private(cmd, stream), body, size)
 	}
-	saved, err := backup.Save(cmd.Context(), name, func(w io.Writer) error { return copyStream(cmd, w, body, size) })
+	saved, err := target.Save(cmd.Context(), body, func(w io.Writer, r io.Reader) error { return copyStream(cmd, w, r, size) })
 	if err != nil {
 		return fmt.Errorf("the backup was not saved: %w", err)
 	}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"hash/crc32"
 	"net/http"
@@ -9,8 +10,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 const futureContent = "records of an unknown kind"
@@ -43,6 +48,8 @@ func TestBackupOfANewerClusterIsSavedIfIntact(t *testing.T) {
 					t.Errorf("got %q, want %q", stderr, want)
 				}
 			}
+			save(1, intact[:len(intact)-1], "not a complete backup")
+			save(1, bytes.Replace(intact, []byte("kind"), []byte("king"), 1), "not a complete backup")
 			save(0, intact, "newer version")
 			save(1, intact[:len(intact)-1], "not saved")
 			save(1, bytes.Replace(intact, []byte("kind"), []byte("king"), 1), "not saved")
@@ -53,5 +60,78 @@ func TestBackupOfANewerClusterIsSavedIfIntact(t *testing.T) {
 				t.Errorf("--verify says %q", stderr)
 			}
 		})
+	}
+}
+
+// backupOf returns a backup of a future rules level, of which the command checks only the envelope.
+func backupOf(cluster string) []byte {
+	counts := bytes.Repeat([]byte{0, 0, 0, 0, 0, 0, 0, 7}, 4)
+	return futureBackup(slices.Concat([]byte{4}, make([]byte, 24), []byte{byte(len(cluster))}, []byte(cluster), []byte{0, 0, 0, 200}, []byte{0}, counts))
+}
+
+func TestBackupReplacesOnlyItsOwnCluster(t *testing.T) {
+	own, lost := backupOf("new"), backupOf("old")
+	for name, c := range map[string]struct {
+		before, meanwhile []byte
+		refusal           string
+	}{
+		"same cluster":         {before: own},
+		"truncated":            {before: own[:len(own)-9]},
+		"lost cluster":         {before: lost, refusal: `is a backup of cluster "old", but this is cluster "new"`},
+		"damaged header":       {before: own[:20], refusal: "damaged header"},
+		"unknown format":       {before: futureBackup([]byte{200}), refusal: "upgrade the command"},
+		"changes in the midst": {before: own, meanwhile: lost, refusal: `cluster "old"`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			file := filepath.Join(dir, "backup")
+			write := func(content []byte) {
+				if err := os.WriteFile(file, content, 0o600); err != nil {
+					t.Error(err)
+				}
+			}
+			write(c.before)
+
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("Rollcall-Node", "n1")
+				w.Header().Set("Content-Length", strconv.Itoa(len(own)))
+				_, _ = w.Write(own[:len(own)-1])
+				if c.meanwhile != nil {
+					_ = http.NewResponseController(w).Flush()
+					awaitTemporaryFile(r.Context(), dir)
+					write(c.meanwhile)
+				}
+				_, _ = w.Write(own[len(own)-1:])
+			}))
+			defer server.Close()
+
+			code, want := 0, own
+			if c.refusal != "" {
+				code, want = 1, c.before
+			}
+			if c.meanwhile != nil {
+				want = c.meanwhile
+			}
+
+			_, stderr := rollcall.Run(t, code, "cluster", "backup", file, "--addr", server.URL)
+			if !strings.Contains(stderr, c.refusal) {
+				t.Errorf("got %q, want %q", stderr, c.refusal)
+			}
+			if code != 0 && c.meanwhile == nil && strings.Contains(stderr, "transferred") {
+				t.Errorf("got %q, want a refusal before the transfer", stderr)
+			}
+			if got, err := os.ReadFile(file); err != nil || !bytes.Equal(got, want) {
+				t.Errorf("got %q and %v, want %q", got, err, want)
+			}
+		})
+	}
+}
+
+// awaitTemporaryFile waits until a second file appears in dir.
+func awaitTemporaryFile(ctx context.Context, dir string) {
+	for backoff.Sleep(ctx, time.Millisecond) {
+		if entries, _ := os.ReadDir(dir); len(entries) > 1 {
+			return
+		}
 	}
 }
