@@ -3,6 +3,7 @@ package registry
 import (
 	"encoding/binary"
 
+	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/registry/internal/incidents"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
@@ -91,6 +92,17 @@ func (c *WriteIncidents) put(s *State) {
 
 // CheckIncidents returns OK if the conditions and the limits of a command hold now, or else its code. It writes nothing.
 func (s *State) CheckIncidents(c *WriteIncidents) Code { return c.check(s) }
+
+// IsEmpty reports whether a restore would discard nothing that a client has written. Tokens, keys, bans
+// and quotas outlast a restore, and the leader writes the other tables by itself.
+func (s *State) IsEmpty() bool {
+	for _, table := range [...]uint8{tableid.Expectations, tableid.Silences, tableid.Jobs, tableid.Drains} {
+		if s.incidents.Version(table) != 0 {
+			return false
+		}
+	}
+	return s.Unchanged()
+}
 
 // IncidentValue returns the value of a record, or "".
 func (s *State) IncidentValue(k IncidentKey) string { return s.incidents.Get(k) }

@@ -374,6 +374,8 @@ type Cluster struct {
 	// RulesHeld is set while an operator holds RulesLevel below that level. It is nil if no
 	// leader responds.
 	RulesHeld *RulesHeld `json:"rules_held,omitempty"`
+	// Empty says that a restore would discard nothing. It is false if no leader responds.
+	Empty bool `json:"empty,omitempty"`
 }
 
 // RulesBlocked names the nodes that must be upgraded or removed before the rules level can

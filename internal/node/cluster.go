@@ -46,6 +46,7 @@ func (n *Node) LocalCluster() (wire.Cluster, error) {
 	})
 	if n.terms.Serving() != 0 {
 		c.RulesBlocked, c.RulesHeld = n.leader.BlockedRules(), n.leader.HeldRules()
+		c.Empty = readReplica(n, (*registry.Replica).IsEmpty) // a replica that lags may only look empty
 	}
 	nodes, err := n.members.Nodes(leader)
 	for _, v := range nodes {

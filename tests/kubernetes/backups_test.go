@@ -72,7 +72,7 @@ func (r *release) awaitBackup(podName string) (file string) {
 }
 
 func (r *release) restore(token, backup string, flags ...string) error {
-	args := append([]string{"cluster", "restore", "-", "--token-file", "/dev/stdin"}, flags...)
+	args := append([]string{"cluster", "restore", "-", "--yes", "--token-file", "/dev/stdin"}, flags...)
 	_, err := r.exec(r.service+"-0", token+"\n"+backup, args...)
 	return err
 }

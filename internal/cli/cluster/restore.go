@@ -34,10 +34,9 @@ TTL; all later changes are lost. New revisions, epochs and offsets are greater t
 watch starts over. The command and the node both verify the file first; if it is damaged, nothing changes.
 Every lock loses its holders: they stop at their next renewal, and waiters join again.
 The cluster keeps its tokens and revocations, and adds the tokens that only the backup has.
-If standard input is a terminal, the command asks for confirmation. Otherwise it continues, unless standard input has a
-line other than yes.
-With - or a pipe, the command streams the backup to the node, which verifies it. If standard input has the backup, the
-command asks only if standard error is a terminal, and --token-file /dev/stdin reads the token from a line before the backup.
+Unless the cluster is new and empty, the command asks for confirmation. Without a terminal it needs --yes.
+With - or a pipe, the command streams the backup to the node, which verifies it. If standard input has the backup,
+--token-file /dev/stdin reads the token from a line before it.
 Given a directory, the command lists the backups in it and restores none.`,
 		Example: "  rollcall cluster restore /backups/monday\n  gunzip <monday.gz | rollcall cluster restore - --yes",
 		Args:    command.RequireArgs(1, 1, "FILE, or - for standard input"),
@@ -66,13 +65,7 @@ func (c *restoreCommand) restoreBackup(cmd *cobra.Command, r *command.Client, ar
 	if err != nil {
 		return err
 	}
-	confirm := c.ConfirmUnlessSilent
-	if isStandardInput(args[0]) {
-		confirm = c.ConfirmOnTerminal
-	}
-	err = confirm(cmd, "\nThis replaces everything that cluster %s has%s on %s. Every lock loses its holders.",
-		render.Printable(current.ClusterID), c.IfWide(" at revision %d", current.Revision), render.Count(uint64(len(current.Nodes)), "node"))
-	if err != nil {
+	if err := c.confirmLoss(cmd, args[0], current); err != nil {
 		return err
 	}
 	body, err := c.uploadBackup(cmd, r, open, b.Bytes)
@@ -91,6 +84,20 @@ func (c *restoreCommand) restoreBackup(cmd *cobra.Command, r *command.Client, ar
 	}
 	return c.Printf(cmd.OutOrStdout(), body, "Restored: %s and %s%s.\n",
 		render.Count(got.Backup.Leases, "lease"), render.Count(got.Backup.Messages, "message"), c.IfWide("; the cluster goes on at revision %d", got.Revision))
+}
+
+// confirmLoss asks before the backup of that name replaces data.
+func (c *restoreCommand) confirmLoss(cmd *cobra.Command, name string, current *wire.Cluster) error {
+	if current.Empty {
+		return nil
+	}
+
+	confirm := c.ConfirmPromptly
+	if isStandardInput(name) {
+		confirm = c.ConfirmOnTerminal
+	}
+	return confirm(cmd, "\nThis replaces everything that cluster %s has%s on %s. Every lock loses its holders.",
+		render.Printable(current.ClusterID), c.IfWide(" at revision %d", current.Revision), render.Count(uint64(len(current.Nodes)), "node"))
 }
 
 // checkRestoreRole refuses a token whose role cannot restore. The node's own refusal would name

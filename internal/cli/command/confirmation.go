@@ -29,38 +29,61 @@ func (c *Confirmation) AddFlags(cmd *cobra.Command) {
 // Asks reports whether Confirm will ask.
 func (c *Confirmation) Asks() bool { return !c.yes }
 
-// answerTimeout is how long ConfirmUnlessSilent waits for a line from a script.
+// answerTimeout is how long a command waits for a line from a script.
 const answerTimeout = time.Second
 
 // ConfirmUnlessSilent asks the user if standard input is a terminal. A script need
 // not answer: if standard input is empty or silent the command goes on, and only a
 // line other than yes stops it.
 func (c *Confirmation) ConfirmUnlessSilent(cmd *cobra.Command, format string, args ...any) error {
-	if in := cmd.InOrStdin(); !c.yes && !render.IsTerminal(in) {
-		answer := make(chan string, 1)
-		go func() { // a read cannot be canceled: without input this goroutine lasts as long as the process
-			line, _ := bufio.NewReader(in).ReadString('\n')
-			answer <- line
-		}()
-		select {
-		case line := <-answer:
-			c.yes = line == "" || strings.TrimSpace(line) == "yes"
-		case <-time.After(answerTimeout):
-			c.yes = true
-		}
-		if !c.yes {
-			fmt.Fprintf(cmd.ErrOrStderr(), format+"\n", args...)
-			return errNotConfirmed
-		}
+	if c.yes || render.IsTerminal(cmd.InOrStdin()) {
+		return c.Confirm(cmd, format, args...)
 	}
-	return c.Confirm(cmd, format, args...)
+	line := readAnswer(cmd.InOrStdin())
+	return conclude(cmd, line == "" || isYes(line), format, args...)
 }
 
-// ConfirmOnTerminal is ConfirmUnlessSilent for a command whose standard input has its data. It asks
-// on the process's terminal if standard error is a terminal, and otherwise continues.
-func (c *Confirmation) ConfirmOnTerminal(cmd *cobra.Command, format string, args ...any) error {
-	if c.yes = c.yes || !render.IsTerminal(cmd.ErrOrStderr()); c.yes {
+// ConfirmPromptly is Confirm, but it refuses a script whose standard input is silent, instead of
+// waiting for it.
+func (c *Confirmation) ConfirmPromptly(cmd *cobra.Command, format string, args ...any) error {
+	if c.yes || render.IsTerminal(cmd.InOrStdin()) {
 		return c.Confirm(cmd, format, args...)
+	}
+	return conclude(cmd, isYes(readAnswer(cmd.InOrStdin())), format, args...)
+}
+
+// readAnswer returns a script's first line, or "" if none arrives in time.
+func readAnswer(in io.Reader) string {
+	answer := make(chan string, 1)
+	go func() { // a read cannot be canceled: without input this goroutine lasts as long as the process
+		line, _ := bufio.NewReader(in).ReadString('\n')
+		answer <- line
+	}()
+
+	select {
+	case line := <-answer:
+		return line
+	case <-time.After(answerTimeout):
+		return ""
+	}
+}
+
+func isYes(line string) bool { return strings.TrimSpace(line) == "yes" }
+
+// conclude prints what was to be confirmed, without a question.
+func conclude(cmd *cobra.Command, confirmed bool, format string, args ...any) error {
+	fmt.Fprintf(cmd.ErrOrStderr(), format+"\n", args...)
+	if !confirmed {
+		return errNotConfirmed
+	}
+	return nil
+}
+
+// ConfirmOnTerminal is Confirm for a command whose standard input has its data. It asks on the
+// process's terminal if standard error is a terminal, and otherwise needs --yes.
+func (c *Confirmation) ConfirmOnTerminal(cmd *cobra.Command, format string, args ...any) error {
+	if c.yes || !render.IsTerminal(cmd.ErrOrStderr()) {
+		return conclude(cmd, c.yes, format, args...)
 	}
 	name := "/dev/tty"
 	if runtime.GOOS == "windows" {
