@@ -223,12 +223,12 @@ func loadStoredRecord(r *registry.Replica, bucket string, key, stored []byte) er
 // Nothing was changed.
 var ErrNoRoom = errors.New("not enough free disk space")
 
-// checkRoom returns ErrNoRoom if less than 5 % of the disk would stay free after
+// checkRoom returns ErrNoRoom if less than the margin of the disk would stay free after
 // writing so many bytes to the data directory.
 func (s *Store) checkRoom(bytes uint64) error {
 	free, size, err := s.cfg.FreeSpace()
-	if err == nil && free < bytes+size/diskFullBelow {
-		return fmt.Errorf("%w: %d bytes are needed and %d are free, and 5 %% of the disk must stay free; delete other files or enlarge the disk", ErrNoRoom, bytes, free)
+	if margin := diskSize(size).margin(); err == nil && free < bytes+margin {
+		return fmt.Errorf("%w: %d bytes are needed and %d are free, of which %d must stay free; delete other files or enlarge the disk", ErrNoRoom, bytes, free, margin)
 	}
 	return nil // if the free space is unknown, the write itself fails when the disk is full
 }

@@ -11,8 +11,7 @@ import (
 func TestLogIsKeptOnlyForAFollowerThatCanUseIt(t *testing.T) {
 	outgrow := func(c *cluster, l *member) {
 		sendBacklog(c.t, l.Store, 0, 25) // more than a sixteenth of the disk
-		l.space.size.Store(16 << 20)
-		l.space.capacity.Store(0)
+		l.space.last.Store(&StateSpace{Size: 16 << 20})
 		l.releaseLog()
 	}
 	for name, tc := range map[string]struct {

@@ -128,7 +128,7 @@ func (s *Store) releaseLog() {
 	space, _ := s.StateSpace()
 	s.log.ReleaseFunc(func(id raft.ServerID, term, grown uint64) bool {
 		i := slices.IndexFunc(servers, func(m Server) bool { return m.ID == string(id) })
-		costly := space.Used >= space.Capacity/2 && grown > s.space.diskSize().maxSnapshotThreshold()
+		costly := space.Used >= space.Capacity/2 && grown > s.space.usable().maxSnapshotThreshold()
 		return err == nil && (i < 0 || costly && !servers[i].Voter) || !s.leaderships.leadsIn(term)
 	})
 }

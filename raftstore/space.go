@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/lib/steady"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 )
 
@@ -20,10 +21,15 @@ const (
 	// logCopies is the size of raft.db in multiples of the snapshot threshold: the entries that
 	// stay after a snapshot, those up to the next one, and those that arrive while it is taken.
 	logCopies = 3
-	// maxHeadroom bounds the space that stays free for leases, beyond the part of the disk that
-	// makes it nearly full.
-	maxHeadroom        = 256 << 20
+	// maxHeadroom bounds the space that mail leaves free for leases.
+	maxHeadroom = 256 << 20
+	// maxMargin bounds the space that stays free beyond what the node needs for its files.
+	maxMargin          = 64 << 20
 	minSlack, maxSlack = 1 << 20, 16 << 20 // see diskSize.slack
+	// steadyAllowances is the steady capacity of a disk that other files have filled, in multiples of
+	// StateSpace.Allowance. Tombstones get an eighth of that capacity, which leaves a quarter of the
+	// allowance for pending mail.
+	steadyAllowances = 6
 )
 
 // diskSize is the size of a disk in bytes; 0 if it is unknown. Its methods are the limits that
@@ -38,13 +44,14 @@ func (d diskSize) slack() uint64 {
 	return min(maxSlack, max(minSlack, uint64(d)/64))
 }
 
-// reserve is the space that mail must leave free.
-func (d diskSize) reserve() uint64 {
-	roomy := uint64(d) / diskRoomyFrom
-	return roomy + min(roomy, maxHeadroom)
-}
+// margin is the space that stays free for the writes between two measurements.
+func (d diskSize) margin() uint64 { return min(uint64(d)/20, maxMargin) }
 
-// maxSnapshotThreshold bounds the log between two snapshots, so that it fits a small disk.
+// headroom is the space that mail leaves free for leases.
+func (d diskSize) headroom() uint64 { return min(uint64(d)/16, maxHeadroom) }
+
+// maxSnapshotThreshold bounds the log between two snapshots, so that it fits into d, which is the
+// part of a disk that other files leave.
 func (d diskSize) maxSnapshotThreshold() uint64 {
 	if d == 0 {
 		return math.MaxUint64
@@ -54,12 +61,15 @@ func (d diskSize) maxSnapshotThreshold() uint64 {
 
 // StateSpace compares the state of a node with its disk. All sizes are in bytes.
 type StateSpace struct {
-	// Size and Free are those of the disk.
-	Size, Free uint64
+	Size, Free uint64 // of the disk
+	OtherFiles uint64 // what is neither free nor this node's
+
 	// Used is the size of state.db without its free pages, and with the changes that wait for it.
 	Used uint64
-	// Capacity is the size up to which the disk has space for the state, its log, its snapshots,
-	// a backup and a compaction, and still does not become nearly full.
+	// Limit is the size up to which the disk has space for the state, its log, its snapshot and one more
+	// copy, which is a compaction or the next snapshot. It is never 0.
+	Limit uint64
+	// Capacity is the size up to which the disk also has space for a backup, and for more leases.
 	Capacity uint64
 	// SteadyCapacity is Capacity without its dips: while a backlog has enlarged the node's files, or another
 	// program has filled the disk for a short time. See also steadyAllowances.
@@ -74,26 +84,38 @@ type StateSpace struct {
 // StateSpace returns the present size of the state, and the capacity as of the last measurement,
 // which is at most 5 s old. ok is false if the free space is unknown.
 func (s *Store) StateSpace() (space StateSpace, ok bool) {
-	size := s.space.diskSize()
-	space = StateSpace{Used: s.image.live.Load() + s.image.queue.unwritten(), Capacity: s.space.capacity.Load(), MaxRestore: s.space.free.Load() / roomFactor}
-	space.Size = uint64(size)
-	space.Free = s.space.free.Load()
-	space.SteadyCapacity = max(s.space.steady.load(), size.slack())
-	if !s.space.logOvergrown.Load() {
-		space.Allowance = size.slack()
+	if last := s.space.last.Load(); last != nil {
+		space = *last
 	}
-	return space, size != 0
+	space.Used = s.image.live.Load() + s.image.queue.unwritten()
+	if !s.space.logOvergrown.Load() {
+		space.Allowance = diskSize(space.Size).slack()
+	}
+	return space, space.Size != 0
 }
 
 // measuredSpace is the last measurement of the disk.
 type measuredSpace struct {
-	size, free, capacity atomic.Uint64
-	snapshot             atomic.Uint64 // size of the snapshot
-	logOvergrown         atomic.Bool   // the log is far larger than snapshots would leave it
-	steady               steadyCapacity
+	last         atomic.Pointer[StateSpace] // without Used and Allowance; nil before the first one
+	snapshot     atomic.Uint64              // size of the snapshot
+	logOvergrown atomic.Bool                // the log is far larger than snapshots would leave it
+	steady       steady.Capacity
 }
 
-func (m *measuredSpace) diskSize() diskSize { return diskSize(m.size.Load()) }
+func (m *measuredSpace) diskSize() diskSize {
+	if last := m.last.Load(); last != nil {
+		return diskSize(last.Size)
+	}
+	return 0
+}
+
+// usable returns the part of the disk that other files leave; 0 if it is unknown.
+func (m *measuredSpace) usable() diskSize {
+	if last := m.last.Load(); last != nil && last.Size != 0 {
+		return diskSize(max(1, last.Size-last.OtherFiles))
+	}
+	return 0
+}
 
 // measureSpace measures the disk and the files, and computes the capacity. The node's own files
 // count as available, so the capacity does not change while a copy is written.
@@ -103,21 +125,46 @@ func (s *Store) measureSpace() {
 	if err != nil {
 		return
 	}
-	s.updateDiskSpace(free, size)
-	disk, image := diskSize(size), s.image.size.Load()
+	disk, image, live := diskSize(size), s.image.size.Load(), s.image.live.Load()
 	usable := free + image + log + copies
-	s.space.capacity.Store(s.capacityOf(disk, usable, log, image))
-	steady := max(s.capacityOf(disk, usable, 0, 0), steadyAllowances*disk.slack())
-	s.space.steady.note(time.Now(), steady, s.capacityOf(disk, size, 0, 0))
-	s.space.free.Store(free)
-	s.space.size.Store(size)
+
+	// The state must fit once more beside state.db and the snapshot.
+	reserve := subOrZero(disk.margin()+s.logSpace(usable, log)+2*live, log+copies)
+	s.updateDiskSpace(free, reserve, disk)
+
+	lasting := max(s.capacityOf(disk, usable, 0, 0), steadyAllowances*disk.slack())
+	whenEmpty := s.capacityOf(disk, size, 0, 0)
+	s.space.steady.Note(time.Now(), lasting, whenEmpty)
+	steadyCapacity := s.space.steady.Load()
+
+	// A state.db that is too large for the disk can be compacted only once its records fit the free space.
+	if image > whenEmpty/2*3 {
+		steadyCapacity = min(steadyCapacity, (free+subOrZero(copies, s.space.snapshot.Load()))/2)
+	}
+
+	// Three copies would leave no space for the free pages of state.db, nor for the grants between two reports.
+	forLeases := subOrZero(usable, disk.margin()+s.logSpace(usable, 0))
+	s.space.last.Store(&StateSpace{
+		Size:           size,
+		Free:           free,
+		OtherFiles:     subOrZero(size, usable),
+		Limit:          max(1, forLeases/stateCopies/4*5),
+		Capacity:       s.capacityOf(disk, usable, log, image),
+		SteadyCapacity: max(steadyCapacity, disk.slack()),
+		MaxRestore:     free / roomFactor,
+	})
+}
+
+// logSpace returns how large raft.db gets, if it has that size and the node may use so much of its disk.
+func (s *Store) logSpace(usable, log uint64) uint64 {
+	return max(log, logCopies*s.thresholdFor(s.image.live.Load(), diskSize(max(1, usable))))
 }
 
 // capacityOf returns the capacity of a disk. usable is its free space plus this node's files, and
 // log and image are the sizes of raft.db and state.db.
 func (s *Store) capacityOf(disk diskSize, usable, log, image uint64) uint64 {
-	available := subOrZero(usable, disk.reserve())
-	available = subOrZero(available, max(log, logCopies*s.thresholdFor(available/stateCopies, disk)))
+	available := subOrZero(usable, disk.margin()+disk.headroom())
+	available = subOrZero(available, max(log, logCopies*s.thresholdFor(available/stateCopies, diskSize(max(1, usable)))))
 	// The free pages of state.db take new records, but no copies.
 	return min(available/stateCopies, subOrZero(available, image)/(stateCopies-1))
 }

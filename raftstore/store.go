@@ -368,8 +368,8 @@ func (s *Store) LastContact() time.Time { return s.raft.LastContact() }
 // DiskWait returns how long Raft has been waiting for the disk; 0 if it does not wait.
 func (s *Store) DiskWait() time.Duration { return s.disk.LongestWait() }
 
-// FreeSpaceLow says whether the disk is nearly full. That begins when less than 5 % of
-// it is free, and ends when 6.25 % are.
+// FreeSpaceLow says whether the disk is nearly full. It is when it lacks the space for the
+// log, one more copy of the state and a margin.
 func (s *Store) FreeSpaceLow() bool { return s.diskFullSince.Load() != nil }
 
 // DiskFullFor returns for how long the disk has been nearly full; 0 if it has room.

@@ -18,8 +18,6 @@ import (
 
 const (
 	spaceCheckEvery = 5 * time.Second
-	diskFullBelow   = 20 // the disk is nearly full when less than 1/20 of it is free
-	diskRoomyFrom   = 16 // and has room again when 1/16 is free; the gap prevents rapid changes
 	wakeEvery       = 20 * time.Millisecond
 	unmapEvery      = 5 * time.Second
 	retryCutting    = 10 * time.Second
@@ -95,17 +93,18 @@ func (s *Store) watchDiskSpace(ctx context.Context) {
 	}
 }
 
-// updateDiskSpace stores whether the disk is nearly full, and logs each change.
-func (s *Store) updateDiskSpace(free, size uint64) {
+// updateDiskSpace stores whether the disk is nearly full, and logs each change. It is when less than
+// reserve is free, and stays so until a quarter of the margin more is free, which prevents rapid changes.
+func (s *Store) updateDiskSpace(free, reserve uint64, disk diskSize) {
 	s.metrics.free.Set(float64(free))
 	switch full := s.FreeSpaceLow(); {
-	case !full && free < size/diskFullBelow:
+	case !full && free < reserve:
 		now := time.Now()
 		s.diskFullSince.Store(&now)
-		s.cfg.Logger.Warn("the disk of the data directory is nearly full: free some space", "free_bytes", free, "size_bytes", size, "data_dir", s.cfg.Dir.path)
-	case full && free >= size/diskRoomyFrom:
+		s.cfg.Logger.Warn("the disk of the data directory is nearly full: free some space", "free_bytes", free, "needed_bytes", reserve, "data_dir", s.cfg.Dir.path)
+	case full && free >= reserve+disk.margin()/4:
 		s.diskFullSince.Store(nil)
-		s.cfg.Logger.Info("the disk of the data directory has enough free space again", "free_bytes", free, "size_bytes", size)
+		s.cfg.Logger.Info("the disk of the data directory has enough free space again", "free_bytes", free)
 	}
 }
 
@@ -128,7 +127,7 @@ const maxSnapshotThreshold = 1 << 30
 // SnapshotBytes, or half the size of the state if that is more. So copying the state
 // never costs more than writing the log, unless the disk is too small for that.
 func (s *Store) snapshotThreshold() uint64 {
-	return s.thresholdFor(s.image.live.Load(), s.space.diskSize())
+	return s.thresholdFor(s.image.live.Load(), s.space.usable())
 }
 
 // thresholdFor is snapshotThreshold for a state of so many bytes.

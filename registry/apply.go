@@ -39,7 +39,7 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	memberships{s}.endEntry()
 	s.settleStatuses()
 	s.certificates.forgetOld(&s.kept)
-	s.owners.ForgetSightings(forgetFloor)
+	s.owners.ForgetSightings(forgetFloor, s.kept.Sightings)
 	s.forgetEvents()
 	s.holds.EndEntry()
 	s.locks.EndEntry()

@@ -33,6 +33,9 @@ const (
 // maxDetailBytes limits the details in one list of certificates. It is part of the rules.
 const maxDetailBytes = 256 << 20
 
+// certificateOverhead is the weight of a certificate without its strings. It is part of the rules.
+const certificateOverhead = 512
+
 // forgetFloor is how many certificates, and how many events, one entry may forget in
 // addition to twice those that it makes. So a shorter retention takes effect in steps, none
 // of which takes long.
@@ -86,6 +89,8 @@ type certificates struct {
 	byKey   map[keyed]*certificate
 	pinned  map[Identity]*certificateList // the list that has the pinned record of an id
 	loading []*certificate
+
+	pinnedBytes int // the textSize of the pinned records
 }
 
 // certificateList is a list of certificates, oldest first.
@@ -94,6 +99,7 @@ type certificateList struct {
 	due          *certificate // the oldest that is not pinned
 	count        int          // without the pinned ones
 	detailBytes  int          // likewise
+	textBytes    int          // likewise, by textSize
 	newest       map[Identity]*certificate
 	shares       endShares
 }
@@ -112,6 +118,20 @@ func newCertificates(shared *core.State, f *families, unflushed *image, isDeclar
 
 func (c *certificate) identity() Identity { return Identity{c.NS, c.ID} }
 func (c *certificate) keyed() keyed       { return keyed{c.identity(), c.key} }
+
+// textSize returns the length of the strings that a record shares with no other. It is part of the rules.
+func (c *certificate) textSize() int { return len(c.ID) + len(c.key) + len(c.details) + len(c.Reason) }
+
+// weight returns what counts towards Retention.CertificateBytes.
+func (l *certificateList) weight() uint64 { return uint64(l.count*certificateOverhead + l.textBytes) }
+
+// overLimit reports whether the list has too many records, or too large ones.
+func (l *certificateList) overLimit(keep *Retention) bool {
+	if keep.CertificateBytes != 0 && l.weight() > keep.CertificateBytes {
+		return true
+	}
+	return l.count > int(keep.CertificateMax) || l.detailBytes > maxDetailBytes
+}
 
 func (c *certificate) digest() uint64 {
 	h := digest.MixString(digest.MixString(digest.MixString(c.Epoch, c.NS), c.ID), c.Service)
@@ -201,11 +221,13 @@ func (k *certificates) insert(c *certificate) {
 	k.byEpoch[c.Epoch] = c
 	if c.pinned {
 		k.pinned[c.identity()] = list
+		k.pinnedBytes += c.textSize()
 		return
 	}
 	list.due = cmp.Or(list.due, c)
 	list.count++
 	list.detailBytes += len(c.details)
+	list.textBytes += c.textSize()
 	list.shares.add(c, c.queueName(&ties))
 	k.made++
 	if c.key != "" {
@@ -236,6 +258,7 @@ func (k *certificates) remove(list *certificateList, c *certificate) {
 	delete(k.byEpoch, c.Epoch)
 	if c.pinned {
 		delete(k.pinned, c.identity())
+		k.pinnedBytes -= c.textSize()
 	} else {
 		k.uncount(list, c)
 	}
@@ -250,6 +273,7 @@ func (k *certificates) uncount(list *certificateList, c *certificate) {
 	list.count--
 	k.removed++
 	list.detailBytes -= len(c.details)
+	list.textBytes -= c.textSize()
 	if c.key != "" && k.byKey[c.keyed()] == c {
 		delete(k.byKey, c.keyed())
 	}
@@ -266,7 +290,7 @@ func (k *certificates) forgetOld(keep *Retention) {
 		for steps := forgetFloor + 2*k.made; steps > 0 && list.due != nil; steps-- {
 			old := list.due
 			if k.core.ClusterMS-old.ended <= age {
-				if list.count <= int(keep.CertificateMax) && list.detailBytes <= maxDetailBytes {
+				if !list.overLimit(keep) {
 					break
 				}
 				if k.core.Rules >= endShareRules {

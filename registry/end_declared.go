@@ -35,6 +35,7 @@ func (k *certificates) pin(list *certificateList, c *certificate) {
 	k.core.Sum -= c.digest()
 	c.pinned, k.pinned[c.identity()] = true, list
 	k.core.Sum += c.digest()
+	k.pinnedBytes += c.textSize()
 	if !c.dirty {
 		k.image.certificateAdded(c)
 	}

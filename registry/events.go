@@ -237,8 +237,11 @@ func (g *eventLog) forgetOldest() {
 
 // overLimit tells whether the oldest event exceeds a limit and has to go.
 func (g *eventLog) overLimit(limits *Retention, clusterMS uint64) bool {
-	return g.count > int(min(limits.EventMax, eventSlots/2)) || g.bytes > limits.EventBytes ||
-		clusterMS-g.at(0).record.head().cluster > limits.EventMS
+	return g.isTooLarge(limits) || clusterMS-g.at(0).record.head().cluster > limits.EventMS
+}
+
+func (g *eventLog) isTooLarge(limits *Retention) bool {
+	return g.count > int(min(limits.EventMax, eventSlots/2)) || g.bytes > limits.EventBytes
 }
 
 // logEvent adds an event to the log.

@@ -23,7 +23,7 @@ type modelHistory struct {
 func (h *modelHistory) follow(t *rapid.T, e *Entry, out Outcome) {
 	h.cluster += uint64(e.Advance)
 	if serve, ok := e.Commands[0].(*Serve); ok && out.Results[0].Code == OK {
-		h.limits = serve.Retention.withDefaults()
+		h.limits = serve.Retention.WithDefaults()
 	}
 	for _, ev := range out.Events {
 		h.check(t, &ev)

@@ -112,12 +112,13 @@ func (s *State) appendMeta(dst []byte) []byte {
 	dst = binary.AppendUvarint(dst, uint64(s.events.count))
 	dst = binary.AppendVarint(binary.AppendUvarint(dst, s.events.dropped.revision), s.events.dropped.wall)
 	if s.core.Rules > 0 {
-		dst = append(dst, metaRules|record.Bit(s.unserved, metaUnserved)|record.Bit(s.origin > 0, metaOrigin))
+		flags := metaRules | record.Bit(s.unserved, metaUnserved) | record.Bit(s.origin > 0, metaOrigin)
+		dst = append(dst, flags|record.Bit(s.retention.hasBudget(), metaBudget))
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(s.core.Rules)), s.first)
 		if s.origin > 0 {
 			dst = binary.AppendUvarint(dst, s.origin)
 		}
-		return s.appendTopicMeta(dst)
+		return s.appendTopicMeta(appendBudget(dst, s.retention))
 	}
 	if s.unserved {
 		dst = append(dst, metaUnserved)
@@ -130,6 +131,7 @@ const (
 	metaUnserved = 1 << iota
 	metaRules    // level and first revision follow, and at the end the fields of the topics
 	metaOrigin   // the origin of short indexes follows the first revision
+	metaBudget   // the limits that need BudgetRules come before the fields of the topics
 	metaAll      = 1<<iota - 1
 )
 
@@ -153,6 +155,9 @@ func (s *State) loadMeta(r *reader) {
 	}
 	if flags&metaOrigin != 0 {
 		s.origin = r.Uvarint()
+	}
+	if flags&metaBudget != 0 {
+		s.setRetention(r.budget(s.retention))
 	}
 	s.loadTopicMeta(r)
 }

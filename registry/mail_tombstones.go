@@ -17,7 +17,7 @@ func (r *Replica) FitTombstones(mono time.Duration, configured Retention, capaci
 	want := configured
 	if cutoff, exceeds := r.mail.TombstoneCutoff(capacity); exceeds {
 		age := r.ClusterNow(mono) - cutoff
-		want.Mail.TombstoneMS = min(max(2, age)-1, configured.withDefaults().Mail.TombstoneMS) // 0 would be the default
+		want.Mail.TombstoneMS = min(max(2, age)-1, configured.WithDefaults().Mail.TombstoneMS) // 0 would be the default
 	}
 	if want == r.retention {
 		return nil

@@ -224,10 +224,13 @@ func (r *Replica) ClusterNow(mono time.Duration) uint64 {
 }
 
 // Overdue tells whether the time of a message, tombstone, dead letter or blocked slot is
-// over, or the state is Cascading, so that an entry should be committed.
+// over, the history exceeds its limits, or the state is Cascading, so that an entry should be committed.
 func (r *Replica) Overdue(mono time.Duration) bool {
 	now := r.ClusterNow(mono)
-	return r.locks.Overdue(now) || r.Cascading() || slices.ContainsFunc(r.topics, func(t core.Topic) bool { return t.Overdue(now) })
+	if r.locks.Overdue(now) || r.Cascading() || r.hasExcessHistory() {
+		return true
+	}
+	return slices.ContainsFunc(r.topics, func(t core.Topic) bool { return t.Overdue(now) })
 }
 
 // WallNow estimates the time on the leader's wall clock, in Unix milliseconds.

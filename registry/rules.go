@@ -80,6 +80,8 @@ const (
 	AlertRules = 7 // incidents about stopped services and checks that warn, which an earlier leader would not keep or end
 
 	keptHostRules = 7 // a Patch that replaces the meta keeps the host, see keepHost
+
+	BudgetRules = 7 // Retention.CertificateBytes and Retention.Sightings
 )
 
 // topicLevels passes the table to the packages under internal, which cannot import this package.

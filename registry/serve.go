@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 
 	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/registry/internal/owners"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -18,17 +19,27 @@ type Serve struct {
 	Retention Retention
 }
 
-func (*Serve) rules() uint32  { return 0 }
+func (c *Serve) rules() uint32 {
+	if c.Retention.hasBudget() {
+		return BudgetRules
+	}
+	return 0
+}
+
 func (*Serve) effect() effect { return changesRecords }
 func (*Serve) size() int      { return fixedSize }
 
 func (c *Serve) encode(dst []byte) []byte {
 	dst = record.AppendString(binary.AppendUvarint(kindServe.append(dst), c.Term), c.ClusterID)
-	return appendRetention(dst, c.Retention)
+	return appendBudget(appendRetention(dst, c.Retention), c.Retention)
 }
 
 func (*Serve) decode(r *reader, _ commandKind) Command {
-	return &Serve{Term: r.Uvarint(), ClusterID: r.Text(), Retention: r.retention()}
+	c := &Serve{Term: r.Uvarint(), ClusterID: r.Text(), Retention: r.retention()}
+	if r.Len() > 0 {
+		c.Retention = r.budget(c.Retention)
+	}
+	return c
 }
 
 // apply begins the service of a leader, founds the cluster and sets the limits of
@@ -54,6 +65,10 @@ type Retention struct {
 	EventMax       uint32 // 0 takes the default, 100,000
 	EventBytes     uint64 // 0 takes the default, 64 MiB
 	Mail           MailLimits
+
+	// These need BudgetRules. 0 is no limit beyond those of the rules.
+	CertificateBytes uint64 // the weight of each list of certificates
+	Sightings        uint32 // last-seen times of owners
 }
 
 // MailLimits limits mailboxes and how long ended messages are remembered. Ages are in
@@ -98,11 +113,35 @@ func (r *reader) retention() Retention {
 	}
 }
 
-// DefaultRetention returns the limits that hold until a Serve sets others.
-func DefaultRetention() Retention { return Retention{}.withDefaults() }
+// hasBudget reports whether a field is set that needs BudgetRules.
+func (k *Retention) hasBudget() bool { return k.CertificateBytes != 0 || k.Sightings != 0 }
 
-// withDefaults returns r with the defaults in place.
-func (r Retention) withDefaults() Retention {
+// appendBudget appends the fields that need BudgetRules, if one is set.
+func appendBudget(dst []byte, k Retention) []byte {
+	if !k.hasBudget() {
+		return dst
+	}
+	return record.AppendUvarints(dst, k.CertificateBytes, uint64(k.Sightings))
+}
+
+// budget adds to k the fields that appendBudget has appended.
+func (r *reader) budget(k Retention) Retention {
+	k.CertificateBytes = r.Uvarint()
+	k.Sightings = r.Uvarint32()
+	if !k.hasBudget() {
+		r.Fail()
+	}
+	return k
+}
+
+// MaxSightings is how many last-seen times are kept without Retention.Sightings.
+const MaxSightings = owners.MaxSightings
+
+// DefaultRetention returns the limits that hold until a Serve sets others.
+func DefaultRetention() Retention { return Retention{}.WithDefaults() }
+
+// WithDefaults returns r with the defaults in place.
+func (r Retention) WithDefaults() Retention {
 	r.CertificateMS = cmp.Or(r.CertificateMS, defaultCertificateMS)
 	r.CertificateMax = cmp.Or(r.CertificateMax, defaultCertificateMax)
 	r.EventMS = cmp.Or(r.EventMS, defaultEventMS)
@@ -114,6 +153,19 @@ func (r Retention) withDefaults() Retention {
 
 // setRetention sets the limits of what is kept.
 func (s *State) setRetention(r Retention) {
-	s.retention, s.kept = r, r.withDefaults()
+	s.retention, s.kept = r, r.WithDefaults()
 	s.mail.SetLimits(mail.Limits(r.Mail))
+}
+
+// Retention returns the limits as the last Serve has set them.
+func (s *State) Retention() Retention { return s.retention }
+
+// hasExcessHistory reports whether a list exceeds its limit of number or size. Each entry trims only a part.
+func (s *State) hasExcessHistory() bool {
+	for i := range s.certificates.lists {
+		if s.certificates.lists[i].overLimit(&s.kept) {
+			return true
+		}
+	}
+	return s.events.isTooLarge(&s.kept) || s.owners.HasMoreSightings(s.kept.Sightings) || s.mail.HasTooManyIdle()
 }

@@ -207,6 +207,9 @@ func (s *State) Digest() uint64 {
 	for _, v := range s.retention.values() {
 		h = digest.Mix(h, v)
 	}
+	if s.retention.hasBudget() {
+		h = digest.Mix(digest.Mix(h, s.retention.CertificateBytes), uint64(s.retention.Sightings))
+	}
 	return h
 }
 

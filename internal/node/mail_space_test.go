@@ -38,7 +38,7 @@ func (c *cluster) sendUntilRefused(r *runningNode) int64 {
 
 func (c *cluster) acceptsMail(r *runningNode, path string) bool {
 	got, err := c.sendRequest(r, "POST", path, largeMessage)
-	if err != nil || got.status != 201 && (got.status != 503 || !strings.Contains(string(got.body), "no space for more mail")) {
+	if err != nil || got.status != 201 && (got.status != 503 || !strings.Contains(string(got.body), "messages are refused")) {
 		c.t.Fatalf("%s on %s: %d %s, %v", path, r.name, got.status, got.body, err)
 	}
 	return got.status == 201

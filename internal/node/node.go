@@ -108,6 +108,7 @@ type options struct {
 	beforeTick      func()                                // called before each tick of the expiry loop, which it may block
 	faults          faults                                // planted bugs
 	freeSpace       func() (free, size uint64, err error) // replaces what the file system says of the disk
+	heap            func() space.Heap                     // nil: that of this process
 	notifyTransport http.RoundTripper                     // replaces the network for receivers
 }
 

@@ -46,6 +46,9 @@ func open(cfg config.Config, opts options) (_ *Node, err error) {
 	if opts.beforeTick == nil {
 		opts.beforeTick = func() {}
 	}
+	if opts.heap == nil {
+		opts.heap = space.ReadHeap
+	}
 	if cfg.Throwaway {
 		opts.freeSpace = func() (free, size uint64, err error) { return 1 << 40, 1 << 40, nil }
 	}
@@ -231,6 +234,8 @@ func (n *Node) openForwarding() error {
 	n.space = space.New(space.Config{
 		ServerID: n.serverID,
 		Store:    n.store,
+		Memory:   n.cfg.Memory,
+		Heap:     n.opts.heap,
 		Voters:   n.raftStatus.voters,
 		Calm:     n.opts.calm,
 		Failing:  &n.failing,

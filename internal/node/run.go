@@ -37,7 +37,7 @@ func (n *Node) Run(ctx context.Context) error {
 	parts.Go(func() { n.pulses.Run(n.ctx) })
 	parts.Go(func() { n.uplink.Run(n.ctx) })
 	parts.Go(func() { n.collector.Run(n.ctx) })
-	parts.Go(func() { n.space.FitTombstones(n.ctx, n.collector, n.cfg.Retention()) })
+	parts.Go(func() { n.space.Fit(n.ctx, n.collector, n.cfg.Retention()) })
 	parts.Go(func() { n.members.Run(n.ctx) })
 	parts.Go(func() { n.hub.Run(n.ctx) })
 	parts.Go(func() { n.scheduler.Run(n.ctx) })

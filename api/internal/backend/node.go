@@ -112,7 +112,7 @@ var (
 // Kinds of ErrOverloaded that the metrics count apart.
 var (
 	// ErrDiskFull is returned for a command that would make the state grow.
-	ErrDiskFull = fmt.Errorf("%w: the disks of too many voters are nearly full", ErrOverloaded)
+	ErrDiskFull = fmt.Errorf("%w: too many voters lack disk space or memory", ErrOverloaded)
 	// ErrShuttingDown is returned for a watch or session that begins while the node stops.
 	ErrShuttingDown = fmt.Errorf("%w: this node is shutting down", ErrOverloaded)
 )

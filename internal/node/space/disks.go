@@ -34,14 +34,17 @@ type diskReport struct {
 	Slow   bool       `json:"slow"`
 	Fast   bool       `json:"fast"`
 	Paused bool       `json:"paused,omitempty"` // see lacksSpace
-	Space  *diskSpace `json:"space,omitempty"`  // nil if the free space is unknown
+	Space  *nodeSpace `json:"space,omitempty"`  // nil if the node knows no limit
 }
 
 // diskResponse is the leader's response to a diskReport.
 type diskResponse struct {
-	Tightest *diskSpace `json:"tightest,omitempty"` // the disk with the least space for mail
-	Fullest  *diskSpace `json:"fullest,omitempty"`  // the disk with the least space for a restore
-	AnyFull  bool       `json:"any_full,omitempty"`
+	Voters  []*nodeSpace `json:"voters,omitempty"`
+	AnyFull bool         `json:"any_full,omitempty"`
+
+	// A node of 868c2b80 sends and reads these instead of Voters.
+	Tightest *nodeSpace `json:"tightest,omitempty"` // the disk with the least space for mail
+	Fullest  *nodeSpace `json:"fullest,omitempty"`  // the disk with the least space for a restore
 }
 
 // toDisk returns the report as membership needs it.
@@ -118,9 +121,9 @@ func (t *Tracker) diskReportAge() time.Duration {
 	return 3 * diskReportEvery * time.Duration(t.cfg.Calm)
 }
 
-// ownDiskReport describes this node's disk.
+// ownDiskReport describes this node's disk, without its space.
 func (t *Tracker) ownDiskReport() diskReport {
-	return diskReport{Server: t.cfg.ServerID, Full: t.cfg.Store.FreeSpaceLow(), Slow: t.cfg.Store.DiskSlowFor() > 0, Fast: t.cfg.Store.DiskFast(), Paused: t.cfg.Store.Paused(), Space: t.ownSpace()}
+	return diskReport{Server: t.cfg.ServerID, Full: t.cfg.Store.FreeSpaceLow(), Slow: t.cfg.Store.DiskSlowFor() > 0, Fast: t.cfg.Store.DiskFast(), Paused: t.cfg.Store.Paused()}
 }
 
 // OwnDisk returns the state of this node's disk by which membership decides whether to
@@ -145,12 +148,17 @@ func (t *Tracker) Report(ctx context.Context, link Asker) {
 
 // ReportOnce sends one report, and remembers the disks in the response.
 func (t *Tracker) ReportOnce(ctx context.Context, link Asker) {
+	report := t.ownDiskReport()
+	report.Space = t.ownSpace(t.readState(nil))
+
 	var response diskResponse
-	if err := link.Ask(ctx, AskDisk, t.ownDiskReport(), &response); err != nil && ctx.Err() == nil {
+	if err := link.Ask(ctx, AskDisk, report, &response); err != nil && ctx.Err() == nil {
 		t.cfg.Logger.Debug("could not report this node's disk to the leader", "error", err)
 	}
-	t.noteSpace(response.Tightest)
-	t.noteSpace(response.Fullest)
+
+	for _, n := range append(response.Voters, response.Tightest, response.Fullest) {
+		t.noteSpace(n)
+	}
 	t.disks.noteReport(diskReport{Server: "*", Full: response.AnyFull}) // it stands for all other servers
 }
 
@@ -161,20 +169,11 @@ func (t *Tracker) HandleReport(body []byte) (any, error) {
 		return nil, err
 	}
 	t.disks.noteReport(r)
-	t.noteSpace(r.Space)
-	return diskResponse{Tightest: t.tightestSpace(), Fullest: t.fullestSpace(), AnyFull: t.AnyDiskFull()}, nil
-}
-
-// tooManyDisksFull says that fewer than a majority of the voters have free space on their
-// disks. Commands that make the state grow have to be refused then, or in the end nothing
-// could be committed. Only the leader can tell. A voter that is down does not count as
-// full, or every restart beside one nearly full disk would be an outage.
-func (t *Tracker) tooManyDisksFull() bool {
-	voters, full := t.cfg.Voters(), 0
-	for _, voter := range voters {
-		if t.Disk(voter) == membership.DiskFull {
-			full++
-		}
+	if r.Space != nil {
+		r.Space.Full = r.Full
 	}
-	return full > 0 && 2*full >= len(voters)
+	t.noteSpace(r.Space)
+
+	s := t.readState(nil)
+	return diskResponse{Voters: t.voterSpaces(s), AnyFull: t.AnyDiskFull(), Tightest: t.tightestDisk(s), Fullest: t.fullestDisk(s)}, nil
 }

@@ -1,177 +1,105 @@
 package space
 
 import (
-	"maps"
+	"cmp"
 	"math"
-	"sync"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
 )
 
-// Every node stores all mail, so the smallest voter's disk limits it. Followers report the capacity of
-// their disks, and the leader responds with the tightest of all. Reports are seconds old, in which
-// mail could fill a disk. So each node compares the capacities with the present size of its own
-// state, before it passes a message to the leader.
+// Every node stores all mail, so the tightest budget of any voter limits it. Each node checks that
+// before it passes a message to the leader.
 
-// messageSize is about the size on disk of a message without its body, or of a copy.
-const messageSize = 128
-
-// mailSize returns by how many bytes a command may make the mail grow; 0 for other commands.
-func mailSize(cmd registry.Command) int64 {
-	switch c := cmd.(type) {
-	case *registry.Send:
-		return int64(len(c.Body.Data)) + messageSize
-	case *registry.Deliver:
-		if c.Owner == "" {
-			return int64(len(c.Body.Data)) + registry.MaxRecipients*messageSize
-		}
-		return int64(len(c.Body.Data)) + 2*messageSize // most owners have few devices
-	}
-	return 0
-}
-
-// diskSpace is the raftstore.StateSpace of a server.
-type diskSpace struct {
-	Server     string `json:"server"`
-	Size       uint64 `json:"size,omitempty"`
-	Free       uint64 `json:"free,omitempty"`
-	Used       uint64 `json:"used"`
-	Capacity   uint64 `json:"capacity"`
-	Allowance  uint64 `json:"allowance"`
-	MaxRestore uint64 `json:"max_restore"`
-	// SteadyCapacity is 0 if the server, or the leader that relays its report, runs 62386854 or earlier.
-	SteadyCapacity uint64 `json:"steady_capacity,omitempty"`
-	// StepsAside is always true. Without it, a node of 868c2b80 lets the disk of a non-voter limit mail.
-	StepsAside bool `json:"steps_aside,omitempty"`
-}
-
-// stateSize is the size of this node's state in bytes, and the part of it that is mail.
-type stateSize struct{ all, mail uint64 }
-
-// leftForMail returns how many more bytes of mail the disk takes; it may be negative. Because of
-// the allowance, a disk that other files have filled stops only a backlog.
-func (d *diskSpace) leftForMail(state stateSize) int64 {
-	return max(int64(d.Capacity)-int64(max(d.Used, state.all)), int64(d.Allowance)-int64(state.mail))
-}
+// plenty is more than all nodes can add to the mail between two assessments.
+const plenty = 256 << 20
 
 // mailGate holds what a node needs to admit messages. The zero value is ready.
 type mailGate struct {
-	admitted atomic.Int64 // mailSize of the commands that this node has not applied yet
-	warned   atomic.Int64 // when a refusal was last logged, in Unix seconds
-
-	mu     sync.Mutex
-	others map[string]notedSpace // by server id; at most diskReportsMax
+	admitted [sides]atomic.Int64 // for the messages that this node has not applied yet
+	left     atomic.Int64        // on the tightest budget, at the last assessment
+	warned   atomic.Int64        // when a refusal was last logged, in Unix seconds
 }
 
-type notedSpace struct {
-	space *diskSpace
-	until time.Time
-}
-
-// ownSpace returns nil if the free space is unknown.
-func (t *Tracker) ownSpace() *diskSpace {
-	s, ok := t.cfg.Store.StateSpace()
-	if !ok {
-		return nil
+// reserve counts a message, and returns what was admitted before it.
+func (g *mailGate) reserve(size registry.Footprint) (before [sides]int64) {
+	for on := range sides {
+		before[on] = g.admitted[on].Add(int64(on.of(size))) - int64(on.of(size))
 	}
-	return &diskSpace{
-		Server:         t.cfg.ServerID,
-		Size:           s.Size,
-		Free:           s.Free,
-		Used:           s.Used,
-		Capacity:       s.Capacity,
-		Allowance:      s.Allowance,
-		MaxRestore:     s.MaxRestore,
-		SteadyCapacity: s.SteadyCapacity,
-		StepsAside:     true,
-	}
+	return before
 }
 
-// noteSpace remembers the space of another server. It ignores nil.
-func (t *Tracker) noteSpace(d *diskSpace) {
-	if d == nil || d.Server == t.cfg.ServerID {
+// Release ends a reservation of Admit.
+func (t *Tracker) Release(reserved registry.Footprint) {
+	if reserved == (registry.Footprint{}) {
 		return
 	}
-	g, now := &t.mailGate, time.Now()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	maps.DeleteFunc(g.others, func(_ string, s notedSpace) bool { return now.After(s.until) })
-	if g.others == nil || len(g.others) >= diskReportsMax {
-		g.others = make(map[string]notedSpace)
+	for on := range sides {
+		t.mailGate.admitted[on].Add(-int64(on.of(reserved)))
 	}
-	g.others[d.Server] = notedSpace{d, now.Add(t.diskReportAge())}
 }
 
-// stateSize reads the replica, unless quick is set. Then the mail counts as beyond every allowance.
-func (t *Tracker) stateSize(quick bool) stateSize {
-	space, _ := t.cfg.Store.StateSpace()
-	if quick {
-		return stateSize{all: space.Used, mail: math.MaxInt64}
+// admitMail refuses a message unless every voter has space left after the messages that this node has
+// admitted before it. most is the largest footprint that it can have.
+func (t *Tracker) admitMail(cmd registry.Command, most registry.Footprint) (registry.Footprint, error) {
+	if left := t.mailGate.left.Load(); left > plenty { // then the replica need not be locked
+		if before := t.mailGate.reserve(most); slices.Max(before[:]) < left/8 {
+			return most, nil
+		}
+		t.Release(most)
 	}
-	size := stateSize{all: space.Used}
-	t.cfg.Store.View(func(r *registry.Replica, _ time.Duration) { size.mail = r.MailTotals().Bytes + r.TombstoneBytes() })
-	return size
-}
 
-// knownSpaces yields the space of the voters, as far as their reports still count. Other nodes
-// limit nothing, because they step aside, see lacksSpace.
-func (t *Tracker) knownSpaces(yield func(*diskSpace) bool) {
-	if own := t.ownSpace(); own != nil && t.isVoter(t.cfg.ServerID) && !yield(own) {
-		return
-	}
-	g, now := &t.mailGate, time.Now()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, o := range g.others {
-		if !now.After(o.until) && t.isVoter(o.space.Server) && !yield(o.space) {
-			return
+	var size registry.Footprint
+	s := t.readState(func(r *registry.Replica) { size = r.MailFootprint(cmd) })
+	before := t.mailGate.reserve(size)
+	for _, b := range t.voterBudgets(s) {
+		if l := s.loadOn(b); b.leftForMail(l) <= before[b.side] {
+			t.Release(size)
+			return registry.Footprint{}, t.refuseMail(b.describe(l, wire.RefusesMail))
 		}
 	}
+	return size, nil
 }
 
-// tightest returns the known disk with the least space for mail, and that space. With a server id
-// it looks only at that server's disk.
-func (t *Tracker) tightest(state stateSize, server string) (tightest *diskSpace, left int64) {
-	left = math.MaxInt64
-	for d := range t.knownSpaces {
-		if (server == "" || d.Server == server) && d.leftForMail(state) < left {
-			tightest, left = d, d.leftForMail(state)
-		}
-	}
-	return tightest, left
-}
-
-// tightestSpace returns the known disk with the least space for mail; nil if none is known.
-func (t *Tracker) tightestSpace() *diskSpace {
-	d, _ := t.tightest(t.stateSize(false), "")
-	return d
-}
-
-// BlocksMail reports whether messages are refused for the sake of a server's disk.
-func (t *Tracker) BlocksMail(server string) bool {
-	_, left := t.tightest(t.stateSize(false), server)
-	return server != "" && left <= 0
-}
-
-// checkMailSpace refuses a message unless every voter has space left after the messages that this
-// node has admitted before it.
-func (t *Tracker) checkMailSpace(admitted int64) error {
-	if _, left := t.tightest(t.stateSize(true), ""); left > admitted {
-		return nil
-	}
-	d, left := t.tightest(t.stateSize(false), "")
-	if left > admitted {
-		return nil
-	}
-
-	shortage, _ := t.diskShortage(d, t.stateSize(false))
-	shortage.Refuses = wire.RefusesMail
+// refuseMail returns the error for a shortage, and logs it now and then.
+func (t *Tracker) refuseMail(s wire.Shortage) error {
 	const warnEvery = 60 // seconds
-	if last, now := t.mailGate.warned.Load(), time.Now().Unix(); now-last >= warnEvery && t.mailGate.warned.CompareAndSwap(last, now) {
-		t.cfg.Logger.Warn(shortage.String())
+	last, now := t.mailGate.warned.Load(), time.Now().Unix()
+	if now-last >= warnEvery && t.mailGate.warned.CompareAndSwap(last, now) {
+		t.cfg.Logger.Warn(s.String(), "node", s.Node, "resource", s.Resource)
 	}
-	return refusal{shortage}
+	return refusal{s}
 }
+
+// leastLeftForMail returns how many more bytes of mail all of some budgets take.
+func leastLeftForMail(budgets []voterBudget, s *state) int64 {
+	left := int64(math.MaxInt64)
+	for _, b := range budgets {
+		left = min(left, b.leftForMail(s.loadOn(b)))
+	}
+	return left
+}
+
+// tightestDisk returns the voter whose disk has the least space for mail; nil if none is known.
+func (t *Tracker) tightestDisk(s *state) *nodeSpace {
+	disks := t.budgetsOn(onDisk, s)
+	if len(disks) == 0 {
+		return nil
+	}
+	return slices.MinFunc(disks, func(a, b voterBudget) int {
+		return cmp.Compare(a.leftForMail(s.loadOn(a)), b.leftForMail(s.loadOn(b)))
+	}).node
+}
+
+// BlocksMail reports whether messages are refused for the sake of a server's disk or memory.
+func (t *Tracker) BlocksMail(server string) bool {
+	s := t.readState(nil)
+	own := slices.DeleteFunc(t.voterBudgets(s), func(b voterBudget) bool { return b.node.Server != server })
+	return leastLeftForMail(own, s) <= 0
+}
+
+func (b voterBudget) nodeID() string { return peer.NodeOf(b.node.Server) }

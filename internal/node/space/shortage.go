@@ -3,73 +3,151 @@ package space
 import (
 	"cmp"
 	"slices"
-	"time"
+	"sync"
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/membership"
-	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/internal/lib/memory"
 	"github.com/rollcall/rollcall/registry"
 )
 
-// nearlyFull is the share of a limit from which a shortage is a warning.
-const nearlyFull = 0.8
+const (
+	// warnFrom is the part of a capacity from which a shortage is a warning. History that would give
+	// way does not count.
+	warnFrom = 0.8
+	// A shortage lasts until the state could grow by lastingBy without it, so that incidents do not flap.
+	lastingBy = 0.05
+	// A disk that other files fill gets a warning when less than a tenth of it is free, and less than lowFree.
+	lowFree = 2 << 30
+	// largeDemand is about what the largest message counts against mail-bytes.
+	largeDemand = 128 << 10
+)
 
-// Shortages returns what the cluster lacks, the worst first. It is complete only on the leader.
+// degree says how bad a shortage is.
+type degree int
+
+const (
+	ample degree = iota
+	warned
+	refusesMail
+	refusesGrants
+)
+
+func (d degree) refuses() string {
+	return [...]string{refusesMail: wire.RefusesMail, refusesGrants: wire.RefusesGrants}[d]
+}
+
+// scarcity names a resource of a node.
+type scarcity struct{ node, resource string }
+
+// shortages holds the result of the last assessment. The zero value is ready.
+type shortages struct {
+	mu      sync.Mutex
+	degrees map[scarcity]degree
+	list    []wire.Shortage
+}
+
+// Shortages returns what the cluster lacks, the worst first. A follower learns of other nodes some seconds late.
 func (t *Tracker) Shortages() []wire.Shortage {
-	var mail registry.MailTotals
-	t.cfg.Store.View(func(r *registry.Replica, _ time.Duration) { mail = r.MailTotals() })
+	t.shortages.mu.Lock()
+	defer t.shortages.mu.Unlock()
+	return slices.Clone(t.shortages.list)
+}
 
-	var list []wire.Shortage
-	if s, ok := mailShortage(mail); ok {
-		list = append(list, s)
-	}
+// updateShortages assesses the budgets and the limit mail-bytes.
+func (t *Tracker) updateShortages(budgets []voterBudget, s *state, mail registry.MailTotals) {
+	all := &t.shortages
+	all.mu.Lock()
+	defer all.mu.Unlock()
 
-	state := t.stateSize(false)
-	for _, d := range slices.Collect(t.knownSpaces) {
-		if s, ok := t.diskShortage(d, state); ok {
-			list = append(list, s)
+	before := all.degrees
+	all.degrees = make(map[scarcity]degree)
+	all.list = nil
+
+	// degreeAt returns the degree if the state were larger by a factor.
+	assess := func(found wire.Shortage, degreeAt func(factor float64) degree) {
+		key := scarcity{found.Node, found.Resource}
+		if d := max(degreeAt(1), min(before[key], degreeAt(1+lastingBy))); d != ample {
+			found.Refuses = d.refuses()
+			all.degrees[key] = d
+			all.list = append(all.list, found)
 		}
 	}
 
-	slices.SortFunc(list, func(a, b wire.Shortage) int {
-		return cmp.Or(cmp.Compare(severity(b), severity(a)), cmp.Compare(a.Node, b.Node))
+	setting := wire.Shortage{Resource: wire.ResourceMailBytes, SizeBytes: mail.LimitBytes, TakenBy: wire.TakenByMail, TakenBytes: mail.Bytes}
+	assess(setting, func(factor float64) degree { return degreeOfMail(scale(mail.Bytes, factor), mail.LimitBytes) })
+
+	for _, b := range budgets {
+		l := s.loadOn(b)
+		// Nobody is refused while the state is just below its limit, but the next few grants change that.
+		grants := t.refusesGrants() || before[scarcity{b.nodeID(), b.side.resource()}] == refusesGrants && b.takesLeases(l) && !b.node.Full
+		assess(b.describe(l, ""), func(factor float64) degree { return b.degreeOf(l.scaled(factor), factor, grants) })
+	}
+
+	slices.SortFunc(all.list, func(a, b wire.Shortage) int {
+		worse := cmp.Compare(all.degrees[scarcity{b.Node, b.Resource}], all.degrees[scarcity{a.Node, a.Resource}])
+		return cmp.Or(worse, cmp.Compare(a.Node, b.Node), cmp.Compare(a.Resource, b.Resource))
 	})
-	return list
 }
 
-func severity(s wire.Shortage) int {
-	return slices.Index([]string{"", wire.RefusesMail, wire.RefusesGrants}, s.Refuses)
-}
-
-func mailShortage(mail registry.MailTotals) (wire.Shortage, bool) {
-	s := wire.Shortage{Resource: wire.ResourceMailBytes, SizeBytes: mail.LimitBytes, TakenBy: wire.TakenByMail, TakenBytes: mail.Bytes}
-	if mail.Bytes+messageSize >= mail.LimitBytes {
-		s.Refuses = wire.RefusesMail
+func degreeOfMail(used, limit uint64) degree {
+	switch {
+	case used+max(limit/100, min(limit/8, largeDemand)) >= limit:
+		return refusesMail
+	case used > scale(limit, warnFrom):
+		return warned
 	}
-	return s, float64(mail.Bytes) > nearlyFull*float64(mail.LimitBytes)
+	return ample
 }
 
-func (t *Tracker) diskShortage(d *diskSpace, state stateSize) (wire.Shortage, bool) {
-	s := wire.Shortage{Node: peer.NodeOf(d.Server), Resource: wire.ResourceDisk, SizeBytes: d.Size}
-	full := t.Disk(d.Server) == membership.DiskFull
+// degreeOf returns how short a budget is under a load, which was scaled by a factor. grants says that the
+// cluster refuses them.
+func (b voterBudget) degreeOf(l load, factor float64, grants bool) degree {
+	switch {
+	case grants && b.isFull(l):
+		return refusesGrants
+	case b.leftForMail(l) <= 0:
+		return refusesMail
+	case b.isFull(l), b.essential(l) > scale(b.Capacity, warnFrom):
+		return warned
+	case b.side == onDisk && b.Other > b.Size/2 && b.node.Free < scale(min(b.Size/10, lowFree), factor):
+		return warned
+	}
+	return ample
+}
+
+// describe returns the shortage of a budget, with what takes most of it. Other files or other memory
+// are to blame if they have taken more of the capacity than the state has.
+func (b voterBudget) describe(l load, refuses string) wire.Shortage {
+	s := wire.Shortage{Node: b.nodeID(), Resource: b.side.resource(), Refuses: refuses, SizeBytes: b.Size}
+	consider := func(taker string, bytes uint64) {
+		if bytes > s.TakenBytes {
+			s.TakenBy = taker
+			s.TakenBytes = bytes
+		}
+	}
+
+	s.TakenBy = wire.TakenByLeases
+	consider(wire.TakenByLeases, l.leases)
+	consider(wire.TakenByMail, l.mail)
+	consider(wire.TakenByHistory, l.history+l.incidents+l.tombstones)
 
 	switch {
-	case full:
-		s.TakenBy, s.TakenBytes = wire.TakenByOtherFiles, d.Size-min(d.Size, d.Free+d.Used)
-	case state.mail > state.all/2:
-		s.TakenBy, s.TakenBytes = wire.TakenByMail, state.mail
-	default:
-		s.TakenBy, s.TakenBytes = wire.TakenByHistory, state.all-state.mail
+	case b.side == onDisk && b.Other > b.Size/2:
+		consider(wire.TakenByOtherFiles, b.Other)
+	case b.side == inMemory && b.Limit < memory.Limit(b.Size).ForState():
+		consider(wire.TakenByOtherMemory, b.Other)
 	}
+	return s
+}
 
-	switch {
-	case full && (t.refusing.Load() || t.leaderRefuses.Load()):
-		s.Refuses = wire.RefusesGrants
-	case d.leftForMail(state) <= 0:
-		s.Refuses = wire.RefusesMail
-	}
-	return s, full || s.Refuses != "" || float64(d.leftForMail(state)) < (1-nearlyFull)*float64(d.Capacity)
+func scale(bytes uint64, factor float64) uint64 { return uint64(float64(bytes) * factor) }
+
+// scaled returns the load with more leases and mail.
+func (l load) scaled(factor float64) load {
+	l.leases = scale(l.leases, factor)
+	l.mail = scale(l.mail, factor)
+	return l
 }
 
 // refusal is api.ErrDiskFull with the sentence of a shortage.

@@ -1,105 +1,89 @@
-// Package space tracks the disks of a cluster. It refuses the commands, messages and restores
-// that would fill a voter's disk, and decides when a node without a vote has to step aside.
+// Package space keeps the state within what the voters can hold, on disk and in memory.
+//
+// Each node has a budget for either side, and reports both to the leader. As the state grows:
+//
+//  1. The history gives way, down to a floor (history.go, fit.go).
+//  2. Mail is refused at the capacity of the tightest voter (mail.go).
+//  3. Grants are refused when too many voters have reached their limit (grants.go).
+//
+// budget.go has these thresholds, and shortage.go reports them. A node without a vote limits nothing,
+// and steps aside instead (aside.go).
 package space
 
 import (
 	"log/slog"
 	"slices"
 	"sync/atomic"
-	"time"
 
-	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/lib/memory"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
 )
 
-// Config configures a Tracker. All fields are required.
+// Config configures a Tracker. All fields but Memory are required.
 type Config struct {
 	ServerID string
 	Store    *raftstore.Store
+	Memory   memory.Limit
+	Heap     func() Heap     // see ReadHeap
 	Voters   func() []string // server ids
 	Calm     int             // factor for the period of reports
 	Failing  *failing.Tasks
 	Logger   *slog.Logger
 }
 
-// Tracker holds what one node knows of the cluster's disks.
+// Tracker holds what one node knows of the cluster's disks and memory.
 type Tracker struct {
-	cfg      Config
-	disks    disks
-	mailGate mailGate
+	cfg          Config
+	disks        disks
+	spaces       spaces
+	memory       memoryMeter
+	diskEstimate recentPeak
+	mailGate     mailGate
+	shortages    shortages
 
+	leading       atomic.Bool
 	refusing      atomic.Bool // this node leads, and too few voters have free space
 	leaderRefuses atomic.Bool // the leader says the same in its pulses
 	aside         atomic.Bool // see lacksSpace
 }
 
-// New returns a Tracker that knows only its own disk.
-func New(cfg Config) *Tracker { return &Tracker{cfg: cfg} }
+// New returns a Tracker that knows only its own node.
+func New(cfg Config) *Tracker {
+	return &Tracker{cfg: cfg, memory: memoryMeter{limit: cfg.Memory, read: cfg.Heap}}
+}
 
 func (t *Tracker) isVoter(server string) bool { return slices.Contains(t.cfg.Voters(), server) }
 
 // Admit refuses a command for which the cluster lacks space. Otherwise it reserves the space of
 // a message, which the caller passes to Release once the command is applied or has failed.
-func (t *Tracker) Admit(cmd registry.Command) (reserved int64, err error) {
-	if err := t.checkDiskRoom(cmd); err != nil {
-		return 0, err
+func (t *Tracker) Admit(cmd registry.Command) (reserved registry.Footprint, err error) {
+	if t.cfg.Store.Paused() { // it would never apply the command
+		return reserved, wire.NewProblem(wire.CodeNoLeader, ErrAside.Error()+"; use another node")
 	}
-	size := mailSize(cmd)
-	if size == 0 {
-		return 0, nil
+	if err := t.checkGrowth(cmd); err != nil {
+		return reserved, err
 	}
-	if err := t.checkMailSpace(t.mailGate.admitted.Add(size) - size); err != nil {
-		t.Release(size)
-		return 0, err
+	if most := registry.MailFootprint(cmd); most != reserved {
+		return t.admitMail(cmd, most)
 	}
-	return size, nil
+	return reserved, nil
 }
 
-// Release ends a reservation of Admit.
-func (t *Tracker) Release(reserved int64) {
-	if reserved != 0 {
-		t.mailGate.admitted.Add(-reserved)
-	}
-}
-
-// checkDiskRoom refuses commands that make the state grow while fewer than a majority of
-// the voters have free space. Renewals, acks and ends of leases continue. The disk
-// of one voter is no reason: it gets what other nodes accept, too. A non-voter that has paused
-// its replication refuses all commands, because it would never apply them.
-func (t *Tracker) checkDiskRoom(cmd registry.Command) error {
-	if t.cfg.Store.Paused() {
-		return wire.NewProblem(wire.CodeNoLeader, ErrAside.Error()+"; use another node")
-	}
-	if registry.GrowsState(cmd) && (t.refusing.Load() || t.leaderRefuses.Load()) && !t.addsNoLease(cmd) {
-		return api.ErrDiskFull
-	}
-	return nil
-}
-
-// addsNoLease reports whether a command pings a lease that this replica has, or repeats the
-// registration of a contender, which is how a waiter on a WebSocket asks for its turn.
-func (t *Tracker) addsNoLease(cmd registry.Command) (exists bool) {
-	if job, ok := cmd.(*registry.WriteJob); ok {
-		cmd = &job.Ping
-	}
-	switch c := cmd.(type) {
-	case *registry.Contend:
-		t.cfg.Store.View(func(r *registry.Replica, _ time.Duration) { exists = r.EpochOf(c.Grant.NS, c.Grant.ID) != 0 })
-	case *registry.Ping:
-		t.cfg.Store.View(func(r *registry.Replica, _ time.Duration) { exists = r.IsPinged(c.NS, c.ID) })
-	}
-	return exists
-}
-
-// CheckVoters decides whether a leader refuses commands that make the state grow, and reports that.
+// CheckVoters compares the state with the budgets, and reports whether a leader refuses commands that
+// make it grow. Every node calls it several times per second.
 func (t *Tracker) CheckVoters(leading bool) (low bool) {
-	low = leading && t.tooManyDisksFull()
+	var mail registry.MailTotals
+	s := t.readState(func(r *registry.Replica) { mail = r.MailTotals() })
+	t.memory.note(s.estimate(inMemory).total())
+	budgets := t.voterBudgets(s)
+
+	low = leading && t.tooManyVotersFull(budgets, s)
+	t.leading.Store(leading)
 	t.refusing.Store(low)
+	t.mailGate.left.Store(leastLeftForMail(budgets, s))
+	t.updateShortages(budgets, s, mail)
 	return low
 }
-
-// SetLeaderRefuses passes the result of the leader's CheckVoters to a follower.
-func (t *Tracker) SetLeaderRefuses(low bool) { t.leaderRefuses.Store(low) }

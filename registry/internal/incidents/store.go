@@ -44,6 +44,7 @@ type Store struct {
 	core   *core.State
 	tables map[uint8]*table
 	count  uint64 // of all records
+	values int    // bytes of all values
 	stored uint64 // during a load: how many there must be
 
 	unflushed map[Key]bool // true if the record existed before its first change
@@ -54,6 +55,7 @@ type table struct {
 	values map[Key]string
 	perNS  map[string]uint32
 	sum    uint64 // of the hashes of its records
+	bytes  int    // of its values
 }
 
 // New returns an empty store.
@@ -75,6 +77,17 @@ func (s *Store) Version(number uint8) uint64 {
 		return t.sum
 	}
 	return 0
+}
+
+// Size returns the number of all records, and the bytes of their values.
+func (s *Store) Size() (count, bytes int) { return int(s.count), s.values }
+
+// SizeOf is Size for one table.
+func (s *Store) SizeOf(number uint8) (count, bytes int) {
+	if t := s.tables[number]; t != nil {
+		return len(t.values), t.bytes
+	}
+	return 0, 0
 }
 
 // List returns the records of a table in no particular order.
@@ -125,6 +138,10 @@ func (s *Store) set(r Record) uint64 {
 		t = &table{values: map[Key]string{}, perNS: map[string]uint32{}}
 		s.tables[r.Table] = t
 	}
+	growth := len(r.Value) - len(t.values[r.Key])
+	t.bytes += growth
+	s.values += growth
+
 	before := t.sum
 	if old := t.values[r.Key]; old != "" {
 		delete(t.values, r.Key)

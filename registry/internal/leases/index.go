@@ -48,6 +48,8 @@ type index struct {
 	seed   maphash.Seed      // so that nobody can choose ids that collide
 	slab   *slab
 	groups *groups
+
+	postings int // the sum of counts
 }
 
 func (x *index) init(leases *slab, g *groups) {
@@ -139,6 +141,7 @@ func (x *index) moveLease(slot uint32, to State) {
 func (x *index) addPosting(p posting, id string) {
 	if x.insert(p, x.placeOf(p, id)) {
 		x.counts[p.hash()]++
+		x.postings++
 	}
 }
 
@@ -146,6 +149,7 @@ func (x *index) removePosting(p posting, id string) {
 	if !x.remove(p, x.placeOf(p, id)) {
 		return
 	}
+	x.postings--
 	if x.counts[p.hash()]--; x.counts[p.hash()] == 0 {
 		delete(x.counts, p.hash())
 	}
@@ -178,6 +182,7 @@ func (x *index) addAllLeases() {
 	for _, p := range postings {
 		x.counts[p.hash()]++
 	}
+	x.postings = len(postings)
 	x.fillTree(postings)
 }
 

@@ -26,6 +26,8 @@ type Table struct {
 	index    index
 	pingedAt map[uint64]uint64 // by epoch: cluster time of the last ping of each pinged lease
 
+	packedBytes int // of all leases
+
 	unflushed unflushed
 	loading   loading
 }
@@ -135,6 +137,7 @@ func (t *Table) place(g *Grant) (uint32, *Lease) {
 		Packed: Pack(g.ID, g.Origin, &g.Content), Epoch: g.Epoch, Born: g.Born, TTL: g.TTL,
 		marks: g.Content.Ties.marks(), Port: g.Content.Port, State: g.State, Box: g.Box,
 	}
+	t.packedBytes += len(l.Packed)
 	return slot, l
 }
 
@@ -157,6 +160,7 @@ func (t *Table) Remove(slot uint32) {
 	t.epochs.Remove(hashEpoch(l.Epoch), slot)
 	t.ids.Remove(t.ids.Hash(slot), slot)
 	t.uncountLease(l)
+	t.packedBytes -= len(l.Packed)
 	t.releaseSlot(slot)
 }
 
@@ -174,7 +178,7 @@ func (t *Table) Rewrite(slot uint32, to *Update) {
 	t.core.Sum -= t.digest(l)
 	t.index.removeLease(slot)
 	t.changeCount(l, l.State, -1) // not moveLease: the meta of a child decides whether it is an instance
-	l.Packed = Pack(l.ID(), l.Packed.Origin(), &to.Content)
+	t.repack(l, &to.Content)
 	l.marks = l.marks&^tied | to.Content.Ties.marks()
 	l.setState(to.State, to.Resumes)
 	l.Port, l.TTL, l.Revision = to.Content.Port, to.TTL, t.core.Revision
@@ -188,7 +192,7 @@ func (t *Table) Rewrite(slot uint32, to *Update) {
 func (t *Table) Repack(slot uint32, to *Content) {
 	l := t.At(slot)
 	t.core.Sum -= t.digest(l)
-	l.Packed = Pack(l.ID(), l.Packed.Origin(), to)
+	t.repack(l, to)
 	t.core.Sum += t.digest(l)
 	t.unflushed.noteLease(l)
 }

@@ -18,6 +18,9 @@ type sharing struct {
 	waiting  map[string]int     // by namespace: originals that have not ended
 	homes    map[uint64]string  // by number: the ids of the mailboxes of owners and services
 	steps    int                // copySteps
+
+	originals     int    // the sum of waiting
+	repeatedBytes uint64 // the part of mailroom.bodies that counts a shared body again
 }
 
 // share is a body that an original and its copies use.
@@ -60,9 +63,13 @@ func (r *mailroom) retainBody(slot uint32) {
 	}
 	key := r.contentKey(slot)
 	h := r.shares[key]
+	if h.refs > 0 {
+		r.repeatedBytes += uint64(m.size)
+	}
 	h.refs++
 	if m.marks&original != 0 {
 		h.original = slot + 1
+		r.originals++
 		r.waiting[r.boxes[m.box].NS]++
 	} else {
 		r.boxes[m.box].copies++
@@ -79,8 +86,12 @@ func (s *Store) releaseBody(slot uint32) {
 		return
 	}
 	h := r.shares[key]
+	if h.refs > 1 {
+		r.repeatedBytes -= uint64(m.size)
+	}
 	if m.marks&original != 0 {
 		h.original = 0
+		r.originals--
 		ns := r.boxes[m.box].NS
 		if r.waiting[ns]--; r.waiting[ns] == 0 {
 			delete(r.waiting, ns)

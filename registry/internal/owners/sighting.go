@@ -9,7 +9,7 @@ import (
 const (
 	SightingMS            = 30 * 24 * 60 * 60 * 1000 // cluster time
 	maxNamespaceSightings = 1_000_000
-	maxSightings          = 4_000_000
+	MaxSightings          = 4_000_000
 )
 
 // lastSeen is a sighting: it says when an owner was last heard from, as of the last end of one of its devices.
@@ -71,14 +71,21 @@ func (t *Table) sight(o *Owner, wall int64, isDevice bool) {
 	}
 }
 
-// ForgetSightings drops the sightings that are too old, but at most that many.
-func (t *Table) ForgetSightings(most int) {
+// ForgetSightings drops the sightings that are too old or exceed a limit, but at most that many.
+// The limit 0 is none.
+func (t *Table) ForgetSightings(most int, limit uint32) {
 	for range most {
-		if o, some := t.sightings.all.Min(); !some || t.core.ClusterMS-o.seen.cluster <= SightingMS {
+		o, some := t.sightings.all.Min()
+		if !some || t.core.ClusterMS-o.seen.cluster <= SightingMS && !t.HasMoreSightings(limit) {
 			return
 		}
 		t.forgetOldest(t.sightings.all)
 	}
+}
+
+// HasMoreSightings reports whether the sightings exceed a limit. The limit 0 is none.
+func (t *Table) HasMoreSightings(limit uint32) bool {
+	return limit != 0 && t.sightings.all.Len() > int(limit)
 }
 
 func (t *Table) forgetOldest(of ordered.Set[*Owner]) {

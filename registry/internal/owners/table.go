@@ -42,6 +42,7 @@ type Table struct {
 	lists     [listings]ordered.Set[*Owner] // by namespace and name
 	listed    map[listOf]int                // the sizes of those lists in each namespace
 	unsettled []*Owner
+	present   int // owners with leases
 
 	unflushedSightings, unflushedChoices record.Changes
 }
@@ -50,7 +51,7 @@ type Table struct {
 func New(shared *core.State) *Table {
 	return &Table{
 		core: shared, byName: make(map[identity]*Owner), online: make(map[string]int),
-		sightings: sightings{newSightingOrder(), make(map[string]ordered.Set[*Owner]), maxNamespaceSightings, maxSightings},
+		sightings: sightings{newSightingOrder(), make(map[string]ordered.Set[*Owner]), maxNamespaceSightings, MaxSightings},
 		lists:     [listings]ordered.Set[*Owner]{nil, newNameOrder(), newNameOrder(), newNameOrder(), newNameOrder()},
 		listed:    make(map[listOf]int),
 	}
@@ -93,6 +94,9 @@ func (t *Table) Online(ns string) int { return t.online[ns] }
 // AddLease counts a lease of a namespace whose ties have an owner.
 func (t *Table) AddLease(ns string, l *leases.Lease, ties *leases.Ties) {
 	o := t.Ensure(ns, ties.Owner)
+	if o.Leases == 0 {
+		t.present++
+	}
 	o.Leases++
 	t.joinGroup(o, l, ties)
 	if ties.IsDevice() {
@@ -109,6 +113,9 @@ func (t *Table) AddLease(ns string, l *leases.Lease, ties *leases.Ties) {
 func (t *Table) RemoveLease(ns string, l *leases.Lease, ties *leases.Ties) {
 	o := t.Find(ns, ties.Owner)
 	o.Leases--
+	if o.Leases == 0 {
+		t.present--
+	}
 	t.leaveGroup(o, l, ties)
 	if i, isDevice := slices.BinarySearch(o.Devices, l.Epoch); isDevice {
 		if o.Devices = slices.Delete(o.Devices, i, i+1); len(o.Devices) > 0 {

@@ -1,4 +1,4 @@
-package raftstore
+package steady
 
 import (
 	"testing"
@@ -25,11 +25,11 @@ func TestSteadyCapacityIgnoresShortDips(t *testing.T) {
 		{33, 40, 50, 50, "the disk has shrunk"},
 	}
 
-	var steady steadyCapacity
+	var steady Capacity
 	start := time.Now()
 	for _, step := range script {
-		steady.note(start.Add(step.minute*time.Minute), step.measured, step.whenEmpty)
-		if got := steady.load(); got != step.want {
+		steady.Note(start.Add(step.minute*time.Minute), step.measured, step.whenEmpty)
+		if got := steady.Load(); got != step.want {
 			t.Fatalf("minute %d: got %d, want %d: %s", step.minute, got, step.want, step.why)
 		}
 	}

@@ -1,0 +1,90 @@
+package space
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/rollcall/rollcall/internal/collector"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/registry"
+)
+
+const (
+	fitEvery    = time.Second
+	trimEvery   = 100 * time.Millisecond // while a trim is under way, or space is short
+	fitDeadline = 10 * time.Second
+)
+
+// Proposer commits commands.
+type Proposer interface {
+	Propose(ctx context.Context, cmd registry.Command) (registry.Result, collector.Commit, error)
+}
+
+// Fit keeps the history and the tombstones within the budgets of the voters whenever this node serves as
+// the leader, until ctx ends. Replicas know no budgets, and would differ if they did. So the leader
+// lowers and raises their limits through the log, and each entry trims a bounded part.
+func (t *Tracker) Fit(ctx context.Context, log Proposer, configured registry.Retention) {
+	for wait := fitEvery; backoff.Sleep(ctx, wait*time.Duration(t.cfg.Calm)); {
+		wait = fitEvery
+		if !t.leading.Load() {
+			continue
+		}
+
+		change, isTight := t.nextRetention(configured)
+		if change != nil && t.propose(ctx, log, change) || isTight {
+			wait = trimEvery
+		}
+	}
+}
+
+// nextRetention returns the command that changes the limits, or nil. isTight says that the state
+// has reached half of some capacity.
+func (t *Tracker) nextRetention(configured registry.Retention) (change *registry.Serve, isTight bool) {
+	var tombstoneWeight uint64
+	s := t.readState(func(r *registry.Replica) { tombstoneWeight = r.TombstoneBytes() })
+	budgets := t.voterBudgets(s)
+	limits := fitHistory(budgets, s)
+
+	capacity := uint64(math.MaxUint64) // in the weight of tombstones
+	for _, b := range budgets {
+		l := s.loadOn(b)
+		isTight = isTight || l.total() > b.steady()/2
+		capacity = min(capacity, inWeight(b.steady(), tombstoneWeight, l.tombstones))
+	}
+
+	t.cfg.Store.View(func(r *registry.Replica, mono time.Duration) {
+		change = r.FitTombstones(mono, limits.retention(configured, r.Retention(), r.Rules()), capacity)
+	})
+	return change, isTight
+}
+
+// inWeight lowers a capacity as far as records take more bytes than they weigh.
+func inWeight(capacity, weight, bytes uint64) uint64 {
+	if bytes <= weight {
+		return capacity
+	}
+	return uint64(float64(capacity) * float64(weight) / float64(bytes))
+}
+
+// propose reports whether the change was committed.
+func (t *Tracker) propose(ctx context.Context, log Proposer, change *registry.Serve) bool {
+	ctx, cancel := context.WithTimeout(ctx, fitDeadline)
+	defer cancel()
+
+	_, _, err := log.Propose(ctx, change)
+	if err != nil {
+		t.cfg.Logger.Debug("new limits of the history were not committed", "error", err)
+	}
+	return err == nil
+}
+
+// ForIncidents returns the footprint that the ended incidents may have.
+func (t *Tracker) ForIncidents() registry.Footprint {
+	s := t.readState(nil)
+	most := [sides]uint64{math.MaxUint64, math.MaxUint64}
+	for _, b := range t.voterBudgets(s) {
+		most[b.side] = min(most[b.side], b.forIncidents(s.loadOn(b)))
+	}
+	return registry.Footprint{Disk: most[onDisk], Memory: most[inMemory]}
+}

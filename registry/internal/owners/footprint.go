@@ -1,0 +1,18 @@
+package owners
+
+import "github.com/rollcall/rollcall/registry/internal/core"
+
+// The footprints with a name of 40 bytes. TestUsageMatchesTheHeap in package registry checks them.
+var (
+	perOwner    = core.Footprint{Memory: 340}
+	perSighting = core.Footprint{Disk: 130, Memory: 40} // in addition
+)
+
+// PresentFootprint returns the footprint of the owners that have leases.
+func (t *Table) PresentFootprint() core.Footprint { return perOwner.Times(t.present) }
+
+// SightingFootprint returns the number of sightings, and their footprint with the owners that have nothing else.
+func (t *Table) SightingFootprint() (count int, size core.Footprint) {
+	count = t.sightings.all.Len()
+	return count, perSighting.Times(count).Plus(perOwner.Times(len(t.byName) - t.present))
+}

@@ -1,0 +1,148 @@
+package registry
+
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/internal/tableid"
+	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/internal/mail"
+)
+
+// Footprint estimates the bytes that records take in state.db and in the live heap.
+type Footprint = core.Footprint
+
+// Usage is the footprint of a state by kind. It is no part of the replicated state.
+type Usage struct {
+	Leases     Footprint // with all that never gives way, such as locks, jobs and declarations
+	Mail       Footprint // pending messages and dead letters
+	Tombstones Footprint
+	Incidents  Footprint // that have ended
+
+	Events    HistoryList
+	Ends      [endLists]HistoryList
+	Sightings HistoryList
+	Mailboxes HistoryList // empty ones
+}
+
+// HistoryList describes a list of records that Retention limits.
+type HistoryList struct {
+	Footprint
+	Count  int
+	Weight uint64 // what counts towards its limit of bytes, if it has one
+}
+
+// Lists returns all lists of the history.
+func (u *Usage) Lists() [endLists + 3]HistoryList {
+	return [...]HistoryList{u.Events, u.Ends[plainEnds], u.Ends[childEnds], u.Ends[pingedEnds], u.Sightings, u.Mailboxes}
+}
+
+// The footprints without strings. TestUsageMatchesTheHeap checks them.
+var (
+	perEvent     = Footprint{Disk: 32, Memory: 48}
+	perEnd       = Footprint{Disk: 90, Memory: 520}
+	perChild     = Footprint{Memory: 110}
+	perLock      = Footprint{Disk: 40, Memory: 500}
+	perTableItem = Footprint{Disk: 60, Memory: 400}
+)
+
+// decodedCopies is how often a node has a record of WriteIncidents in memory, since its readers decode it.
+const decodedCopies = 4
+
+// Usage returns the footprint of the state, in constant time.
+func (s *State) Usage() Usage {
+	u := Usage{Mail: s.mail.PendingFootprint(), Tombstones: s.mail.TombstoneFootprint()}
+	u.Sightings.Count, u.Sightings.Footprint = s.owners.SightingFootprint()
+	u.Mailboxes.Count, u.Mailboxes.Footprint = s.mail.IdleFootprint()
+	u.Events = s.events.usage()
+	for i := range u.Ends {
+		u.Ends[i] = s.certificates.lists[i].usage()
+	}
+
+	allCount, allBytes := s.incidents.Size()
+	endedCount, endedBytes := s.incidents.SizeOf(tableid.History)
+	u.Incidents = TableFootprint(endedCount, endedBytes)
+
+	u.Leases = s.leases.Footprint().Plus(
+		s.owners.PresentFootprint(),
+		perChild.Times(s.families.children.Len()),
+		perLock.Times(s.locks.Len()),
+		perEnd.Times(len(s.certificates.pinned)),
+		core.Text(s.certificates.pinnedBytes),
+		TableFootprint(allCount-endedCount, allBytes-endedBytes),
+	)
+	return u
+}
+
+// TableFootprint returns the footprint of records of WriteIncidents whose values have that size in all.
+func TableFootprint(count, bytes int) Footprint {
+	return perTableItem.Times(count).Plus(Footprint{Disk: uint64(bytes), Memory: decodedCopies * uint64(bytes)})
+}
+
+func (g *eventLog) usage() HistoryList {
+	text := int(g.bytes - uint64(g.count)*eventRecord("").weight())
+	return HistoryList{Footprint: perEvent.Times(g.count).Plus(core.Text(text)), Count: g.count, Weight: g.bytes}
+}
+
+func (l *certificateList) usage() HistoryList {
+	return HistoryList{Footprint: perEnd.Times(l.count).Plus(core.Text(l.textBytes)), Count: l.count, Weight: l.weight()}
+}
+
+// MailFootprint returns the most that a command can add to the mail, or zero if it sends none. It needs no state.
+func MailFootprint(cmd Command) Footprint {
+	switch c := cmd.(type) {
+	case *Send:
+		return mail.MessageFootprint(len(c.Body.Data), 0)
+	case *Deliver:
+		return mail.MessageFootprint(len(c.Body.Data), MaxRecipientLeases)
+	}
+	return Footprint{}
+}
+
+// MailFootprint is like the function MailFootprint, but counts the present recipients.
+func (s *State) MailFootprint(cmd Command) Footprint {
+	c, ok := cmd.(*Deliver)
+	if !ok {
+		return MailFootprint(cmd)
+	}
+
+	copies := len(s.owners.Find(c.NS, c.Owner).Devices)
+	if c.Owner == "" {
+		copies = min(s.Count(c.NS, c.Service).Leases, MaxRecipientLeases)
+	}
+	return mail.MessageFootprint(len(c.Body.Data), copies)
+}
+
+// minorGrowth is by how many bytes a Patch may enlarge a lease without counting as growth.
+const minorGrowth = 256
+
+// Enlarges reports whether a Patch would make the tags and the meta of a live lease considerably larger.
+func (s *State) Enlarges(c *Patch) bool {
+	old, alive := s.Lease(c.NS, c.ID)
+	if !alive {
+		return false
+	}
+
+	growth := 0
+	if c.Tags != nil {
+		growth += stringsSize(*c.Tags) - stringsSize(old.Spec.Tags)
+	}
+	if c.Meta != nil {
+		growth += pairsSize(*c.Meta) - pairsSize(old.Spec.Meta)
+	}
+	if c.Merge != nil {
+		growth += c.Merge.growth(old.Spec.Meta)
+	}
+	return growth > minorGrowth
+}
+
+// growth returns by how many bytes the merge would enlarge a meta.
+func (m *MetaMerge) growth(meta []Pair) int {
+	growth := pairsSize(m.Set)
+	for i, old := range meta {
+		isOld := func(p Pair) bool { return p.Key == old.Key }
+		if slices.ContainsFunc(m.Set, isOld) || slices.Contains(m.Remove, old.Key) {
+			growth -= pairsSize(meta[i : i+1])
+		}
+	}
+	return growth
+}
