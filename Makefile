@@ -208,6 +208,7 @@ incident-model: ## incidents, messages, metrics and the overview against a model
 virtual: dist/node.test ## whole nodes under faults for HOURS of virtual time, then DRAWS actions of an operator, each with a fault; checks the histories for linearizability
 	TMPDIR=$(SCRATCH) .ci/virtual dist/node.test TestVirtualHours $$((($(HOURS) + 1) / 2))
 	TMPDIR=$(SCRATCH) .ci/virtual dist/node.test TestRoutineUnderFaults $$((($(DRAWS) + 19) / 20))
+	TMPDIR=$(SCRATCH) .ci/virtual dist/node.test TestVotesOfAbsentNodesUnderFaults $$((($(DRAWS) + 79) / 80))
 
 .PHONY: conditions
 conditions: conditions-virtual ## default settings across regions, on slow disks and under pauses: in virtual time, from SEED and with QUIET (1h) without faults; then real processes
@@ -368,10 +369,10 @@ test-peers: $(JS_DIR)/node_modules $(if $(shell command -v centrifugo),$(PEOPLE_
 	$(GO) test -C internal/tools/peers ./...
 
 .PHONY: nemesis
-nemesis: build $(FROM:%=dist/rollcall-%/rollcall) ## inject faults into real processes under client load; as root. SEED=, SCENARIOS=kill,pause+delay,all,pairs,routine, DURATION=, NODES=, SPARES=, EDGES=, FROM=RELEASE (upgrades from it first)
+nemesis: build $(FROM:%=dist/rollcall-%/rollcall) ## inject faults into real processes under client load; as root. SEED=, SCENARIOS=kill,pause+delay,all,pairs,routine,shrinks, DURATION=, NODES=, DEAD_AFTER=, SPARES=, EDGES=, FROM=RELEASE (upgrades from it first)
 	$(GO) build -o bin/nemesis ./internal/tools/nemesis
 	bin/nemesis $(if $(SEED),--seed $(SEED)) $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(if $(DURATION),--duration $(DURATION)) \
-		$(if $(NODES),--nodes $(NODES)) $(SPARES:%=--spares %) $(EDGES:%=--edges %) $(FROM:%=--upgrade-from dist/rollcall-%/rollcall)
+		$(if $(NODES),--nodes $(NODES)) $(DEAD_AFTER:%=--dead-node-after %) $(SPARES:%=--spares %) $(EDGES:%=--edges %) $(FROM:%=--upgrade-from dist/rollcall-%/rollcall)
 
 .PHONY: locks
 locks: $(JS_DIR)/node_modules ## 20 processes contend for a lock for DURATION (2m), under the faults of SEED; as root, with Python and Node.js 20
@@ -384,7 +385,7 @@ powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (need
 # .ci/run installs Consul, Compose and other programs into dist/tools.
 .PHONY: torture
 torture: export PATH := $(PATH):$(CURDIR)/dist/tools/bin
-torture: build ## the other platforms, and the long runs of what .ci/run keeps short, as root: ROUNDS, SEEDS, MODELS, HOURS, DRAWS, QUIET, CUTS, SEED, FUZZTIME; three runs of the nemesis for DURATION (30m) each
+torture: build ## the other platforms, and the long runs of what .ci/run keeps short, as root: ROUNDS, SEEDS, MODELS, HOURS, DRAWS, QUIET, CUTS, SEED, FUZZTIME; three runs of the nemesis for DURATION (30m) each, and one of its shrinks
 	$(MAKE) dist PLATFORMS=all
 	$(MAKE) -o dist vulncheck
 	$(MAKE) test-modules FULL=1
@@ -409,6 +410,7 @@ torture: build ## the other platforms, and the long runs of what .ci/run keeps s
 	$(MAKE) nemesis SCENARIOS=pairs DURATION=$(or $(DURATION),30m)
 	$(MAKE) nemesis SCENARIOS=routine DURATION=$(or $(DURATION),30m) FROM=$(RELEASED)
 	$(MAKE) nemesis SCENARIOS=routine DURATION=$(or $(DURATION),30m) FROM=$(RELEASED) SPARES=1 EDGES=1
+	$(MAKE) nemesis SCENARIOS=shrinks DURATION= NODES=5 DEAD_AFTER=5s
 	$(MAKE) benchmarks-once
 	$(MAKE) bench-sizing
 	$(MAKE) fuzz

@@ -289,7 +289,7 @@ func ensureNodeFile(dir, node string) (nodeFile, error) {
 }
 
 // dataFiles lists all that a data directory may hold besides node.json and temporary files.
-var dataFiles = []string{logName, journalName, imageName, snapshotsName, caughtUpName, appliedName, originName, securedName}
+var dataFiles = []string{logName, journalName, imageName, snapshotsName, caughtUpName, appliedName, originName, seatsName, securedName}
 
 // checkEmptyDir refuses a directory that has no node.json but other files.
 func checkEmptyDir(dir string) error {

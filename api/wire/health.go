@@ -78,7 +78,8 @@ type Overview struct {
 	Verdict  *Verdict        `json:"verdict,omitempty"` // for a request with things=true
 }
 
-// Voters says how many voters the cluster has, and how many of them do not respond.
+// Voters says how many voters the cluster has, and how many of them do not respond. Both include
+// missing nodes that have lost their votes when five voters became three.
 type Voters struct {
 	Total   int `json:"total"`
 	Missing int `json:"missing"`

@@ -108,6 +108,10 @@ func (s *seat) read() disk {
 func (p *incarnate) Identity() raftstore.Identity      { return p.read().id }
 func (p *incarnate) Origin() (raftstore.Origin, error) { return raftstore.Origin{}, nil }
 
+func (p *incarnate) Seats() ([]string, error) { return nil, nil }
+
+func (p *incarnate) SetSeats([]string) error { return nil }
+
 func (p *incarnate) SetOrigin(raftstore.Origin) error { return nil }
 
 func (p *incarnate) HandlePredecessorDial(func(peer.Identity)) {}

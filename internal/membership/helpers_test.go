@@ -305,6 +305,10 @@ func (d fakeDir) SetPromise(p raftstore.Promise) error {
 
 func (d fakeDir) Origin() (raftstore.Origin, error) { return raftstore.Origin{}, nil }
 
+func (d fakeDir) Seats() ([]string, error) { return nil, nil }
+
+func (d fakeDir) SetSeats([]string) error { return nil }
+
 func (d fakeDir) SetOrigin(raftstore.Origin) error { return nil }
 
 type fakePeers struct{ *node }

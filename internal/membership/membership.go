@@ -40,6 +40,13 @@
 // the cluster grows, or in place of a voter that has stopped, until that voter returns. Plan makes
 // all of these decisions.
 //
+// # Seats
+//
+// Five voters of which two are absent survive no failure. After ten minutes the leader
+// takes the votes of the two, in two ordinary changes of Raft's configuration. They are
+// then demoted: they keep their seats, which every node remembers. While a server is
+// demoted, any two spares that have caught up get votes at once, and a single one waits.
+//
 // # Names
 //
 // A node has a name, and an incarnation for each data directory. If two live processes
@@ -92,6 +99,8 @@ type Dir interface {
 	SetPromise(raftstore.Promise) error
 	Origin() (raftstore.Origin, error)
 	SetOrigin(raftstore.Origin) error
+	Seats() ([]string, error)
+	SetSeats(ids []string) error
 }
 
 // Gossip is the part of gossip that membership uses.
@@ -223,6 +232,7 @@ type Membership struct {
 	changeLock chan struct{}
 
 	arrivals        arrivals
+	attendance      *attendance
 	votersResponded atomic.Bool // see awaitVoters
 
 	mu    sync.Mutex // guards the field below
@@ -259,6 +269,7 @@ func New(c Config) (*Membership, error) {
 		fence: c.Fence, isSettling: m.isSettling, raftAddr: c.RaftAddr, expect: c.Expect, edge: c.Edge, log: c.Logger,
 	}
 	m.names = nameGuard{peers: c.Peers, processes: c.Gossip.Processes, servers: c.Store.Servers, onRefused: c.OnRefused}
+	m.attendance = openAttendance(&m.config)
 	m.reconcile = m.newReconciler()
 	m.turn = &stopTurn{config: &m.config}
 	m.founding.registerHandlers(c.Peers)
@@ -267,6 +278,7 @@ func New(c Config) (*Membership, error) {
 	m.registerOperatorCalls()
 	c.Peers.HandleCall(methodRetire, m.handleRetire)
 	c.Peers.HandleCall(methodStopTurn, m.turn.handlePoll)
+	c.Peers.HandleCall(methodAttendance, m.attendance.handleCall)
 	rejoiner{&m.config}.registerHandler()
 	c.Peers.HandlePredecessorDial(m.handlePredecessorDial)
 	m.refreshAddresses()
@@ -274,7 +286,7 @@ func New(c Config) (*Membership, error) {
 }
 
 func (m *Membership) newReconciler() reconciler {
-	return reconciler{config: &m.config, log: m.log, arrivals: &m.arrivals, promote: m.promote}
+	return reconciler{config: &m.config, log: m.log, arrivals: &m.arrivals, attendance: m.attendance, promote: m.promote}
 }
 
 // Run does one round of work in each interval, and whenever gossip reports a change,
@@ -284,6 +296,7 @@ func (m *Membership) Run(ctx context.Context) {
 	defer callers.Wait()
 	callers.Go(func() { rejoiner{&m.config}.run(ctx) })
 	callers.Go(func() { m.awaitVoters(ctx) })
+	callers.Go(func() { m.attendance.recall(ctx) })
 	tick := time.NewTimer(backoff.UntilTick(time.Now(), m.config.Interval))
 	defer tick.Stop()
 	for ctx.Err() == nil {
@@ -301,6 +314,9 @@ func (m *Membership) Run(ctx context.Context) {
 func (m *Membership) runRound(ctx context.Context) {
 	processes, servers := m.refreshAddresses()
 	m.arrivals.update(&m.config, processes, servers)
+	if err := m.config.Failing.Track(taskSeats, m.attendance.update(processes, servers)); err != nil {
+		m.logRarely(slog.LevelWarn, "cannot record which nodes are voters", "error", err)
+	}
 	m.reportConflicts(processes)
 	if err := m.config.Failing.Track(taskFence, m.config.Fence.disarmIfGrown(servers)); err != nil {
 		m.logRarely(slog.LevelWarn, "cannot record that the cluster has grown", "error", err)

@@ -1,7 +1,9 @@
 package membership
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/gossip"
@@ -20,6 +22,7 @@ type outlook struct {
 	believed           [slots]health
 	leader, lost       slot
 	size               uint8
+	seats              slotSet
 	removed, growthDue bool
 }
 
@@ -28,13 +31,14 @@ type decision struct {
 	verb    Verb
 	subject slot
 	size    uint8
+	seats   slotSet
 }
 
 // decide returns what the planner does in a stable state.
 func (m *model) decide(s *state) decision {
 	key := outlook{
 		config: s.committed.config, believed: s.believed, leader: s.leader, lost: s.lost,
-		size: s.sizes[s.leader], removed: s.removed, growthDue: s.growthDue,
+		size: s.sizes[s.leader], seats: s.seats, removed: s.removed, growthDue: s.growthDue,
 	}
 	d, known := m.decisions[key]
 	if known {
@@ -43,7 +47,11 @@ func (m *model) decide(s *state) decision {
 	v := m.view(key)
 	action := m.plan(v)
 	d = decision{verb: action.Verb, size: uint8(v.sizeAfter(action))}
+	seats := v.nextSeats()
 	for i := range slots {
+		if slices.Contains(seats, key.serverID(i)) {
+			d.seats |= setOf(i)
+		}
 		if id := key.serverID(i); id == action.To || action.To == "" && id == action.ServerID {
 			d.subject = i
 		}
@@ -66,19 +74,23 @@ func (m *model) view(o outlook) View {
 	v.Self, v.Servers, v.Processes, v.Expect = o.serverID(o.leader), nil, nil, m.expect
 	v.Size = int(o.size)
 	v.Removed[o.serverID(o.lost)] = o.removed
+	for i := range o.seats.all {
+		v.Seats = append(v.Seats, o.serverID(i))
+	}
 	for _, i := range c.order[:c.members.len()] {
 		server(o.serverID(i), c.voters.has(i))(&v)
 	}
 	for i := range m.processes(o.lost, o.removed).all {
 		id := o.serverID(i)
 		here(peer.NodeOf(id), id[len(id)-1:])(&v)
-		process(id, func(p *gossip.Member) { p.Expect = m.voters })(&v)
+		process(id, func(p *gossip.Member) { p.Expect = cmp.Or(m.expect, m.voters) })(&v)
 		if v.Waiting[id] = time.Minute; o.growthDue {
 			v.Waiting[id] = v.GrowAfter
 		}
 		map[health]situation{
 			up: all(), stopping: process(id, hasLeft), stopped: all(silent(id, time.Minute), process(id, hasLeft)),
-			crashed: silent(id, time.Minute), unheard: noContact(id), overdue: silent(id, v.DeadNodeAfter),
+			crashed: silent(id, time.Minute), unheard: noContact(id), gone: absent(id, shrinkAfter),
+			overdue: all(absent(id, v.DeadNodeAfter), silent(id, v.DeadNodeAfter)),
 		}[o.believed[i]](&v)
 	}
 	return v
@@ -102,8 +114,16 @@ func (m *model) carryOut(s *state, d decision) {
 	case Remove:
 		s.dropped |= setOf(d.subject)
 	}
-	s.sizes[s.leader] = d.size
-	m.appendEntry(s, m.configOf(s, s.leader).after(d.verb, d.subject))
+
+	next := m.configOf(s, s.leader).after(d.verb, d.subject)
+	for i := range m.absent.all {
+		if m.demotesAllGone && d.verb == Demote && s.believed[i] == gone {
+			next = next.after(Demote, i)
+		}
+	}
+
+	s.sizes[s.leader], s.seats = d.size, d.seats
+	m.appendEntry(s, next)
 }
 
 func (s *state) setHealth(i slot, h health) {
@@ -175,6 +195,9 @@ func (m *model) progress(s *state, visit visitor) {
 		}
 		if s.isStable() && s.believed[i] != truth {
 			visit(event{"is seen as it is", i}, func(s *state) { s.believed[i] = truth })
+		}
+		if s.isStable() && s.believed[i] == crashed && m.absent.has(i) {
+			visit(event{"is absent for ten minutes", i}, func(s *state) { s.believed[i] = gone })
 		}
 	}
 	if s.leader == nobody {

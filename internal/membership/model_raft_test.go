@@ -93,6 +93,7 @@ const (
 	stopped
 	crashed
 	unheard // only a belief: live in gossip, and out of contact
+	gone    // only a belief: absent for shrinkAfter
 	overdue // only a belief: silent for DeadNodeAfter
 )
 
@@ -104,6 +105,7 @@ type state struct {
 	health    [slots]health
 	believed  [slots]health
 	sizes     [slots]uint8 // View.Size
+	seats     slotSet      // View.Seats, as of the last change
 	leader    slot
 	successor slot // the leader has chosen it for a handover, whose request has yet to arrive
 	lost      slot // its disk was emptied, or the operator has removed it

@@ -17,11 +17,13 @@ var modelDeeper = flag.Int("model.deeper", 0, "how many more faults TestModel ex
 // not count towards the depth: in every state, the model tries the loss of each node.
 type model struct {
 	voters, spares int
-	expect         int // the leader's --bootstrap-expect
+	expect         int     // the leader's --bootstrap-expect
+	absent         slotSet // voters that are down at the start, and can be so for shrinkAfter
 	depth          int
 	plan           func(View) Action
 	sendsEarly     bool // non-voters get uncommitted entries, as in plain hashicorp/raft
 	obeysBlindly   bool // a non-voter campaigns when it is asked to take over, likewise
+	demotesAllGone bool // one change of the configuration takes two votes
 
 	configs   []configuration
 	decisions map[outlook]decision
@@ -44,6 +46,9 @@ func (m *model) start() (s state) {
 		} else {
 			s.health[i] = crashed
 		}
+	}
+	for i := range m.absent.all {
+		s.setHealth(i, crashed)
 	}
 	c.voters, s.committed = firstSlots(m.voters), s.logs[1]
 	m.configs, m.decisions, m.settles = []configuration{{}, c}, map[outlook]decision{}, map[state]bool{}
@@ -138,7 +143,11 @@ func (m *model) checkOutcome(s *state) error {
 		rest := healed
 		rest.health[lost], rest.believed[lost], rest.logs[lost], rest.sizes[lost] = crashed, crashed, entry{}, 0
 		for leader := range m.electable(&rest, rest.writers()).all {
-			if err := m.settle(rest, leader); err != nil {
+			end, err := m.settle(rest, leader)
+			if err == nil {
+				err = m.checkVoters(&end)
+			}
+			if err != nil {
 				return fmt.Errorf("lost: [%v], all others return, n%d leads: %w", setOf(lost)&^setOf(nobody), leader, err)
 			}
 		}
@@ -146,21 +155,21 @@ func (m *model) checkOutcome(s *state) error {
 	return m.checkElection(s)
 }
 
-// settle runs the planner without further faults until it has nothing to do.
-func (m *model) settle(s state, leader slot) error {
+// settle runs the planner without further faults until it has nothing to do, and returns that state.
+func (m *model) settle(s state, leader slot) (state, error) {
 	const stepsMax = 20
 	m.elect(&s, leader)
 	for range stepsMax {
 		if !m.commit(&s) {
-			return errNeedsRecovery
+			return s, errNeedsRecovery
 		}
 		d := m.decide(&s)
 		if d.verb == Nothing {
-			return m.checkVoters(&s)
+			return s, nil
 		}
 		m.carryOut(&s, d)
 	}
-	return fmt.Errorf("%w: they keep moving", errWrongVoters)
+	return s, fmt.Errorf("%w: they keep moving", errWrongVoters)
 }
 
 func (m *model) checkVoters(s *state) error {
@@ -170,6 +179,7 @@ func (m *model) checkVoters(s *state) error {
 	case voters&^running != 0 && running&^voters != 0:
 		problem = "a spare waits beside a lost voter"
 	case shrunk: // by a removal, and no --bootstrap-expect or no node makes up for it
+	case voters.len() == minVoters && running.len() == mostVoters-1 && s.seats&^running != 0: // a spare waits for a fifth node
 	case firstSlots(m.voters)&running&^s.dropped&^voters != 0:
 		problem = "a voter has not regained its vote"
 	case voters.len() < m.voters || voters.len() > m.voters && !s.growthDue:

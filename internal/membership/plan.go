@@ -25,6 +25,10 @@ type View struct {
 	// Silent is how long a server has been neither live in gossip nor in contact, by
 	// server id.
 	Silent map[string]time.Duration
+	// Absent is like Silent for the voters, but includes the time under earlier leaders.
+	Absent map[string]time.Duration
+	// Seats are the ids of the servers that vote if all of them run. It is empty for three voters or fewer.
+	Seats []string
 	// Waiting is how long a process has run without a vote, by server id.
 	Waiting map[string]time.Duration
 	// Behind are the ids of the non-voters that lack what was committed a few seconds ago.
@@ -81,7 +85,10 @@ const replaceAfter = 5 * time.Second
 // Plan decides what to change next; only one thing at a time. It is a pure function of
 // the view.
 func Plan(v View) Action {
-	for _, rule := range []func(*View) Action{planVoteless, planDisk, planUnreached, planReplace, planUnwanted, planSurplus, planAddress, planPromote, planTakeover, planAdd, planDead} {
+	for _, rule := range []func(*View) Action{
+		planVoteless, planDisk, planUnreached, planReplace, planUnwanted, planSurplus,
+		planAddress, planPromote, planTakeover, planAdd, planShrink, planDead,
+	} {
 		if action := rule(&v); action.Verb != Nothing && !v.Deferred[action.ServerID] {
 			return action
 		}
@@ -235,19 +242,29 @@ func (v *View) hasRival(p gossip.Member) bool {
 // leave two: they tolerate no more failures than three with a dead one, who may yet return.
 //
 // A voter that was stopped gracefully is likely to return, so it stays unless the cluster has
-// a voter too many.
+// a voter too many. A demoted server stays for as long as it would have stayed with its vote.
 func planDead(v *View) Action {
-	count := countVoters(v.Servers)
-	surplus := count > Voters(count, v.Expect, v.MaxVoters)
+	voters, demoted := countVoters(v.Servers), v.demoted()
 	for _, s := range v.Servers {
 		if s.ID == v.Self || !v.isDead(s.ID) || v.Deferred[s.ID] {
 			continue
 		}
-		if !s.Voter || count > max(v.Expect, minVoters) && (surplus || !v.hasLeft(s.ID)) && v.quorumWithout(s.ID) {
+
+		switch {
+		case s.Voter && !v.isDispensable(s.ID, voters):
+		case s.Voter && !v.quorumWithout(s.ID):
+		case slices.Contains(demoted, s.ID) && !v.isDispensable(s.ID, voters+len(demoted)):
+		default:
 			return Action{Verb: Remove, ServerID: s.ID, Why: fmt.Sprintf("it was silent for %v", v.Silent[s.ID].Round(time.Second))}
 		}
 	}
 	return Action{}
+}
+
+// isDispensable says whether a cluster of that size may remove one of its dead voters.
+func (v *View) isDispensable(id string, size int) bool {
+	surplus := size > Voters(size, v.Expect, v.MaxVoters)
+	return size > max(v.Expect, minVoters) && (surplus || !v.hasLeft(id))
 }
 
 // firstServer returns the first server that matches, or nil.

@@ -50,7 +50,7 @@ func healthy() View {
 	v := View{
 		Self: "n1/a", ClusterID: "c", Committed: 10_000,
 		Contacts: map[string]Contact{}, CannotReachLeader: map[string]bool{}, Silent: map[string]time.Duration{}, Removed: map[string]bool{}, Deferred: map[string]bool{},
-		Waiting: map[string]time.Duration{}, Behind: map[string]bool{},
+		Absent: map[string]time.Duration{}, Waiting: map[string]time.Duration{}, Behind: map[string]bool{},
 		Expect: 3, MaxVoters: 5, DeadNodeAfter: time.Hour, GrowAfter: 30 * time.Minute,
 	}
 	for _, name := range []string{"n1", "n2", "n3"} {

@@ -29,8 +29,9 @@ type reconciler struct {
 	config *Config
 	log    *slog.Logger
 
-	arrivals *arrivals
-	promote  func(context.Context, Action) error // Membership.promote
+	arrivals   *arrivals
+	attendance *attendance
+	promote    func(context.Context, Action) error // Membership.promote
 
 	lastRound time.Time
 	silent    map[string]time.Duration
@@ -71,7 +72,7 @@ func (r *reconciler) runRound(ctx context.Context, processes []gossip.Member, se
 // newView collects what Plan has to know.
 func (r *reconciler) newView(processes []gossip.Member, servers []raftstore.Server) View {
 	removed, current := removedServers(r.config.Removals)
-	self := r.config.Dir.Identity()
+	self, attendance := r.config.Dir.Identity(), r.attendance.record()
 	v := View{
 		Self: self.ServerID(), ClusterID: self.ClusterID,
 		Servers: servers, Processes: processes, Contacts: make(map[string]Contact, len(servers)), CannotReachLeader: make(map[string]bool),
@@ -79,6 +80,7 @@ func (r *reconciler) newView(processes []gossip.Member, servers []raftstore.Serv
 		RecentlyHandedOver: r.stepDowns.isRecent(time.Now()),
 		Expect:             r.config.Expect, MaxVoters: r.config.MaxVoters, DeadNodeAfter: r.config.DeadNodeAfter,
 		GrowAfter: r.config.GrowAfter, Waiting: r.arrivals.waiting(), Size: int(r.arrivals.size.Load()),
+		Absent: attendance.Absent, Seats: attendance.Seats,
 	}
 	for _, s := range servers {
 		v.CannotReachLeader[s.ID] = r.config.CannotReachLeader(s.ID)

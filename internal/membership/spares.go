@@ -106,6 +106,7 @@ func (m *Membership) NeedsVote(servers []raftstore.Server) bool {
 		Waiting: m.arrivals.waiting(), Size: int(m.arrivals.size.Load()), Expect: m.config.Expect, MaxVoters: m.config.MaxVoters,
 		GrowAfter: m.config.GrowAfter - pairWindow, // a growth that is about to begin counts
 		Contacts:  make(map[string]Contact),
+		Seats:     m.attendance.record().Seats,
 	}
 	v.Processes = slices.DeleteFunc(v.Processes, func(p gossip.Member) bool { return findServer(servers, serverID(p)) == nil })
 	voters := 0

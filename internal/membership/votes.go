@@ -75,6 +75,10 @@ func (v *View) grows() bool {
 	if len(spares) < 2 || voters%2 == 0 || voters+2 > v.MaxVoters {
 		return false
 	}
+	if v.isShrunk() {
+		return true
+	}
+
 	first, second := v.Waiting[serverID(spares[0])], v.Waiting[serverID(spares[1])]
 	if second < v.GrowAfter && !slices.ContainsFunc(spares, v.asksToGrow) {
 		return false
@@ -87,9 +91,13 @@ func (v *View) grows() bool {
 
 // hasSurplus says whether a vote is being moved: a spare has got one, and a voter has yet to lose one.
 // Two voters are never a surplus. Nor are four if the leader expects more than three, or the cluster last
-// had five or is growing to five.
+// had five or is growing to five. But a cluster that has shrunk only passes through four: to five if a
+// spare is ready, and otherwise to three.
 func (v *View) hasSurplus() bool {
 	voters := countVoters(v.Servers)
+	if voters == mostVoters-1 && v.isShrunk() {
+		return len(v.readySpares()) == 0 || v.MaxVoters < mostVoters
+	}
 	return voters%2 == 0 && voters > max(minVoters, v.Expect, min(v.Size, v.MaxVoters))
 }
 
@@ -121,7 +129,7 @@ func Voters(candidates, expect, limit int) int {
 // planPromote makes a spare that has caught up a voter, if one more is wanted.
 func planPromote(v *View) Action {
 	ready, voters := v.readySpares(), countVoters(v.Servers)
-	if len(ready) == 0 || voters >= Voters(voters+len(ready), v.Expect, v.voterLimit()) {
+	if len(ready) == 0 || voters >= Voters(voters+len(ready), v.expectedVoters(), v.voterLimit()) {
 		return Action{}
 	}
 	if voters == 1 && len(ready) == 1 && v.Expect != 2 {
@@ -169,10 +177,19 @@ func planSurplus(v *View) Action {
 	stopping := func(id string) bool { return id != v.Self && v.hasLeft(id) }
 	id := slices.MaxFunc(v.Servers, func(a, b raftstore.Server) int {
 		return cmp.Or(compareBool(a.Voter, b.Voter), cmp.Compare(v.Silent[a.ID], v.Silent[b.ID]),
-			compareBool(!v.inContact(a.ID), !v.inContact(b.ID)), compareBool(stopping(a.ID), stopping(b.ID)),
+			compareBool(!v.inContact(a.ID), !v.inContact(b.ID)), cmp.Compare(v.Absent[a.ID], v.Absent[b.ID]),
+			compareBool(stopping(a.ID), stopping(b.ID)),
 			compareBool(v.hasLeft(a.ID), v.hasLeft(b.ID)), v.rank(a.ID)-v.rank(b.ID))
 	}).ID
-	const why = "another node has taken over its vote"
+
+	why := "another node has taken over its vote"
+	switch {
+	case v.isShrunk() && v.inContact(id):
+		why = "four voters survive no more failures than three; the votes return when five nodes run"
+	case v.isShrunk():
+		why = "it is absent, and " + whyShrink(id)
+	}
+
 	if id != v.Self && v.majorityWithout(id, v.inContact) {
 		return Action{Verb: Demote, ServerID: id, Why: why}
 	}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/rollcall/rollcall/gossip"
@@ -19,6 +20,8 @@ func (n *Node) clusterState() telemetry.ClusterState {
 		s.Voters = len(status.voters)
 		if n.terms.Serving() != 0 && leader == n.serverID {
 			s.HealthyVoters, s.VoterHealth = n.voterHealth(status.voters)
+			_, demoted := n.voterHealth(status.demoted)
+			maps.Copy(s.VoterHealth, demoted) // so that no alert ends when a voter loses its vote
 			// A new leader has not heard from its followers yet.
 			s.KnowsHealth = s.HealthyVoters == s.Voters || n.terms.ServedFor() > healthyStaleness
 		}

@@ -14,6 +14,7 @@ import (
 type raftStatus struct {
 	leader     string   // server id, or empty
 	voters     []string // server ids
+	demoted    []string // server ids, see membership.Membership.Demoted
 	member     bool     // this node is in Raft's configuration
 	voter      bool     // this node is a voter
 	needsVote  bool     // see membership.Membership.NeedsVote

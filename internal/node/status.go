@@ -33,6 +33,7 @@ func (n *Node) refreshStatus() {
 			s.voters = append(s.voters, server.ID)
 		}
 	}
+	s.demoted = n.members.Demoted(servers)
 	s.founded = n.isFounded()
 	before := n.raftStatus.Load()
 	if s.member && !s.voter {

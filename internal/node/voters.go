@@ -14,7 +14,7 @@ import (
 
 // countMissingVoters returns how many voters there are, and how many of them gossip does not
 // know as live. Gossip needs no leader, so an election changes nothing. A leader that has served
-// for a while also counts those that do not keep up with it.
+// for a while also counts those that do not keep up with it. A demoted server counts while it is missing.
 func (n *Node) countMissingVoters() wire.Voters {
 	status := n.raftStatus.Load()
 	if status == nil {
@@ -22,10 +22,20 @@ func (n *Node) countMissingVoters() wire.Voters {
 	}
 	v, processes := wire.Voters{Total: len(status.voters)}, n.gossip.Processes()
 	settled := n.terms.Serving() != 0 && status.leader == n.serverID && n.terms.ServedFor() > healthyStaleness
-	for _, id := range status.voters {
+	isMissing := func(id string) bool {
 		live := slices.ContainsFunc(processes, func(m gossip.Member) bool { return m.Live() && serverOf(&m) == id })
-		if id != n.serverID && (!live || settled && n.serverStaleness(id) > healthyStaleness.Milliseconds()) {
+		return id != n.serverID && (!live || settled && n.serverStaleness(id) > healthyStaleness.Milliseconds())
+	}
+
+	for _, id := range status.voters {
+		if isMissing(id) {
 			v.Missing++
+		}
+	}
+	for _, id := range status.demoted {
+		if isMissing(id) {
+			v.Missing++
+			v.Total++
 		}
 	}
 	return v
@@ -33,10 +43,11 @@ func (n *Node) countMissingVoters() wire.Voters {
 
 // watchedNodes returns the nodes whose loss is an incident, by node id: the voters, and the other servers except
 // edges and those that were stopped gracefully. A new leader reaches nobody until it has heard from them.
+// A demoted server counts as a voter, because the cluster survives fewer failures without it.
 func (n *Node) watchedNodes() map[string]incident.Node {
 	const maxSilence = 3 * time.Second
 	servers, _ := n.store.Servers() // it cannot fail on a node that leads
-	nodes := map[string]incident.Node{}
+	nodes, demoted := map[string]incident.Node{}, n.members.Demoted(servers)
 
 	processes, spares := map[string]gossip.Member{}, 0
 	for _, m := range n.gossip.Members() {
@@ -50,7 +61,8 @@ func (n *Node) watchedNodes() map[string]incident.Node {
 
 	for i, s := range servers {
 		name, p := peer.NodeOf(s.ID), processes[s.ID]
-		if !s.Voter && (p.Role == membership.RoleEdge || p.Status == gossip.StatusLeft) {
+		voter := s.Voter || slices.Contains(demoted, s.ID)
+		if !voter && (p.Role == membership.RoleEdge || p.Status == gossip.StatusLeft) {
 			continue
 		}
 		if nodes[name].Reached { // as another incarnation
@@ -58,7 +70,7 @@ func (n *Node) watchedNodes() map[string]incident.Node {
 		}
 
 		got, heard := n.pulses.Contact(s.ID)
-		node := incident.Node{Voter: s.Voter, Reached: s.ID == n.serverID || heard && time.Since(got.Sent) < maxSilence}
+		node := incident.Node{Voter: voter, Reached: s.ID == n.serverID || heard && time.Since(got.Sent) < maxSilence}
 		if !node.Voter && !node.Reached {
 			node.Crashed, node.Spares = p.Status == gossip.StatusDead, spares
 			node.Replaced = slices.ContainsFunc(servers[i:], func(later raftstore.Server) bool { return later.Voter })

@@ -27,16 +27,19 @@ func (c *cluster) startWithSpares(voters, spares int) {
 func (c *cluster) awaitVoterCount(r *runningNode, want int) {
 	c.t.Helper()
 	testenv.Poller{Interval: time.Millisecond}.Eventually(c.t, 30*time.Second, fmt.Sprint(r.name, " has ", want, " voters"), func() bool {
-		servers, err := r.store.Servers()
-		c.must(err)
-		voters := 0
-		for _, s := range servers {
-			if s.Voter {
-				voters++
-			}
-		}
-		return voters == want
+		return c.countLatestVoters(r) == want
 	})
+}
+
+func (c *cluster) countLatestVoters(r *runningNode) (voters int) {
+	servers, err := r.store.Servers()
+	c.must(err)
+	for _, s := range servers {
+		if s.Voter {
+			voters++
+		}
+	}
+	return voters
 }
 
 func TestRestartBesideAHungDiskNeedsNoRecovery(t *testing.T) {

@@ -14,7 +14,7 @@ var (
 	hasLeader    = describe("has_leader", "1 while this node knows a leader, else 0.")
 	voters       = describe("voters", "Voters in Raft's configuration, as this node knows it.")
 	healthy      = describe("voters_healthy", "Voters that have not announced a stop and have confirmed within 3 s that they are up to date, including the leader. Only the serving leader has it.")
-	voterHealthy = describe("voter_healthy", "1 if the voter with this node name counts in rollcall_voters_healthy, else 0. Only the serving leader has it.", "voter")
+	voterHealthy = describe("voter_healthy", "1 if the voter with this node name is healthy as in rollcall_voters_healthy, else 0. It includes two of five that have lost their votes while absent. Only the serving leader has it.", "voter")
 	tolerance    = describe("failure_tolerance", "How many more voters may fail before the majority is lost; never below 0. Only the serving leader has it.")
 	foreignNodes = describe("foreign_nodes", "Nodes of another cluster that are alive in gossip, or with which a peer connection was refused in the last minute. Nodes with another secret cannot be identified and do not count.")
 	commitAge    = describe("last_commit_age_seconds", "Time since this node last applied a committed entry; an idle leader commits one every 10 s. "+

@@ -38,7 +38,7 @@ func newCluster(l *lab.Lab, cfg config, ledger *ledger) (s *cluster, err error) 
 	}
 	s.Cluster, err = localcluster.New(localcluster.Config{
 		Binary: cmp.Or(cfg.upgradeFrom, cfg.program), Size: len(l.Hosts), Insecure: true,
-		Args: []string{"--bootstrap-expect", voters, "--max-voters", voters, "--config", s.settingsFile},
+		Args: []string{"--bootstrap-expect", voters, "--max-voters", voters, "--dead-node-after", cfg.deadAfter.String(), "--config", s.settingsFile},
 		Place: func(i int, n *localcluster.Node) {
 			h := l.Hosts[i]
 			n.Process, n.DataDir = h.Process, h.Dir+"/data"

@@ -28,7 +28,8 @@ type config struct {
 	nodes       int           // voters
 	spares      int
 	edges       int
-	upgradeFrom string // the binary of the last release
+	deadAfter   time.Duration // the nodes' dead-node-after
+	upgradeFrom string        // the binary of the last release
 	program     string
 	report      string // parent directory for the reports of failed runs
 }
@@ -51,11 +52,12 @@ func main() {
 
 func parseConfig() (cfg config) {
 	flag.Uint64Var(&cfg.seed, "seed", 0, "decides what is broken when and for how long; 0: taken from the clock")
-	flag.StringVar(&cfg.scenarios, "scenarios", "all", "names separated by commas, kill+delay for two at once, all, pairs, or routine; list describes them")
+	flag.StringVar(&cfg.scenarios, "scenarios", "all", "names separated by commas, kill+delay for two at once, all, pairs, routine, or shrinks; list describes them")
 	flag.DurationVar(&cfg.duration, "duration", 0, "repeat all scenarios for so long; 0: run each once")
 	flag.IntVar(&cfg.nodes, "nodes", 3, "number of voters, 3 or 5")
 	flag.IntVar(&cfg.spares, "spares", 0, "number of spares")
 	flag.IntVar(&cfg.edges, "edges", 0, "number of edges")
+	flag.DurationVar(&cfg.deadAfter, "dead-node-after", time.Hour, "the setting of the nodes; less than 10m shortens the scenario shrink")
 	flag.StringVar(&cfg.upgradeFrom, "upgrade-from", "", "start with this binary, and upgrade each node during a fault before the scenarios")
 	flag.StringVar(&cfg.program, "program", "bin/rollcall", "the binary under test")
 	flag.StringVar(&cfg.report, "report", "dist/nemesis", "directory for the reports of failed runs")
@@ -67,7 +69,7 @@ func parseConfig() (cfg config) {
 }
 
 func printFaults() {
-	for _, f := range slices.Concat(faults, actions) {
+	for _, f := range slices.Concat(faults, actions, []fault{shrink}) {
 		fmt.Printf("%-10s %s\n", f.name, f.about)
 	}
 }
@@ -108,9 +110,9 @@ func (s scenario) String() string {
 }
 
 // parseScenarios reads a list of scenarios, separated by commas: names, several names
-// such as kill+delay, and the words all, pairs and routine.
+// such as kill+delay, and the words all, pairs, routine and shrinks.
 func parseScenarios(text string) (list []scenario, err error) {
-	known := slices.Concat(faults, actions)
+	known := slices.Concat(faults, actions, []fault{shrink})
 	for _, word := range strings.Split(text, ",") {
 		switch word {
 		case "all":
@@ -121,12 +123,14 @@ func parseScenarios(text string) (list []scenario, err error) {
 			list = append(list, allPairs()...)
 		case "routine":
 			list = append(list, withEachFault(actions...)...)
+		case "shrinks":
+			list = append(list, shrinksWithEachFault()...)
 		default:
 			var s scenario
 			for _, name := range strings.Split(word, "+") {
 				i := slices.IndexFunc(known, func(f fault) bool { return f.name == name })
 				if i < 0 {
-					return nil, fmt.Errorf("no scenario %q; there are all, pairs, routine, and %s", name, scenario(known))
+					return nil, fmt.Errorf("no scenario %q; there are all, pairs, routine, shrinks, and %s", name, scenario(known))
 				}
 				s = append(s, known[i])
 			}

@@ -10,7 +10,7 @@ import (
 func TestScenariosAreParsed(t *testing.T) {
 	for text, want := range map[string]int{
 		"kill": 1, "kill,pause": 2, "kill+pause": 1, "kill+pause+loss,delay": 2,
-		"kill+handover": 1, "routine": 2 * len(actions) * len(faults),
+		"kill+handover": 1, "shrink+kill": 1, "shrinks": len(faults), "routine": 2 * len(actions) * len(faults),
 		"all": len(faults), "pairs": len(faults) * (len(faults) - 1) / 2, "all,pairs": len(faults) * (len(faults) + 1) / 2,
 	} {
 		list, err := parseScenarios(text)
