@@ -60,6 +60,7 @@ func (s *State) stampEntry(at Position, e *Entry) {
 	s.core.ClusterMS = core.AddMS(s.core.ClusterMS, s.clockAdvance(at, e))
 	s.core.Index, s.core.Term = at.Index, at.Term
 	s.replay.at = at.Index
+	s.entry.wallBefore = s.core.Wall
 	s.core.Wall = nextWall(s.core.Rules, s.core.Wall, e.Wall)
 	s.entry.wall, s.entry.proposer, s.entry.again = s.core.Wall, e.Proposer, false
 }

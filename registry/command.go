@@ -84,6 +84,7 @@ const (
 	kindCreateDeviceToken
 	kindNackWith
 	kindDiscard
+	kindSkipRevisions
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -124,6 +125,8 @@ func (r *reader) command() Command {
 		return new(Discard).decode(r, kind)
 	case kindRequeue:
 		return new(Requeue).decode(r, kind)
+	case kindSkipRevisions:
+		return new(SkipRevisions).decode(r, kind)
 	case kindSetRules:
 		return new(SetRules).decode(r, kind)
 	case kindCreateToken, kindCreateServiceToken, kindCreateDeviceToken:

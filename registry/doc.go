@@ -27,6 +27,7 @@
 //	apply.go               applies a log entry
 //	command.go, result.go  the set of commands, and their results
 //	codec.go               encodes entries and commands
+//	skips.go               raises the revision at the start of a sole voter
 //	rules.go               the rules level, which keeps nodes of two versions alike
 //	serve.go               Serve, which begins a leader's service and sets the retention
 //	topics.go, convert.go  create and load the topics, and convert their types

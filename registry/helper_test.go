@@ -346,6 +346,9 @@ func drawEntry(t *rapid.T, revision uint64) Entry {
 			FirstRevision: rapid.SampledFrom([]uint64{0, 0, 20}).Draw(t, "first revision"),
 		})
 	}
+	if rapid.IntRange(0, 15).Draw(t, "skips") == 15 {
+		e.Commands = append(e.Commands, &SkipRevisions{})
+	}
 	for range rapid.IntRange(0, 3).Draw(t, "commands") {
 		if rapid.IntRange(0, 7).Draw(t, "delivers") == 7 {
 			e.Commands = append(e.Commands, drawDeliver(t))

@@ -113,10 +113,14 @@ func (s *State) appendMeta(dst []byte) []byte {
 	dst = binary.AppendVarint(binary.AppendUvarint(dst, s.events.dropped.revision), s.events.dropped.wall)
 	if s.core.Rules > 0 {
 		flags := metaRules | record.Bit(s.unserved, metaUnserved) | record.Bit(s.origin > 0, metaOrigin)
+		flags |= record.Bit(s.skips.total > 0, metaSkips)
 		dst = append(dst, flags|record.Bit(s.retention.hasBudget(), metaBudget))
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(s.core.Rules)), s.first)
 		if s.origin > 0 {
 			dst = binary.AppendUvarint(dst, s.origin)
+		}
+		if s.skips.total > 0 {
+			dst = s.skips.encode(dst)
 		}
 		return s.appendTopicMeta(appendBudget(dst, s.retention))
 	}
@@ -130,8 +134,9 @@ func (s *State) appendMeta(dst []byte) []byte {
 const (
 	metaUnserved = 1 << iota
 	metaRules    // level and first revision follow, and at the end the fields of the topics
-	metaOrigin   // the origin of short indexes follows the first revision
+	metaOrigin   // the origin follows the first revision
 	metaBudget   // the limits that need BudgetRules come before the fields of the topics
+	metaSkips    // the skips follow the origin
 	metaAll      = 1<<iota - 1
 )
 
@@ -155,6 +160,9 @@ func (s *State) loadMeta(r *reader) {
 	}
 	if flags&metaOrigin != 0 {
 		s.origin = r.Uvarint()
+	}
+	if flags&metaSkips != 0 {
+		s.skips.decode(r)
 	}
 	if flags&metaBudget != 0 {
 		s.setRetention(r.budget(s.retention))

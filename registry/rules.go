@@ -82,6 +82,8 @@ const (
 	keptHostRules = 7 // a Patch that replaces the meta keeps the host, see keepHost
 
 	BudgetRules = 7 // Retention.CertificateBytes and Retention.Sightings
+
+	SkipRules = 7 // SkipRevisions
 )
 
 // topicLevels passes the table to the packages under internal, which cannot import this package.
@@ -151,7 +153,7 @@ func (s *State) Rules() uint32 { return s.core.Rules }
 
 // Unchanged tells whether nothing has happened since the cluster began. Tokens and
 // quotas do not count.
-func (s *State) Unchanged() bool { return s.core.Revision == s.first }
+func (s *State) Unchanged() bool { return s.core.Revision-s.skips.total == s.first }
 
 // revisionsPerMilli is how many revisions a new cluster, and a restored one, skips for each
 // millisecond since 1970. That is more than any cluster can have used, so that no revision

@@ -4,11 +4,15 @@ package registry
 // each millisecond since 1970, which are fewer than 10^14 until the year 2168.
 const shortening = 128
 
-// IndexOrigin returns the revision at which the revisions last jumped: when the cluster began or
-// was restored. Below rules level 3 it knows of no restore.
-func (s *State) IndexOrigin() uint64 { return max(s.first, s.origin) }
+// Origin returns the revision at which the cluster began or was last restored. Below rules level 3
+// it knows of no restore.
+func (s *State) Origin() uint64 { return max(s.first, s.origin) }
 
-// WasRestored reports whether IndexOrigin is that of a restore or a recovery.
+// IndexOrigin returns the revision at which the revisions last jumped: Origin, or the end of a
+// later SkipRevisions.
+func (s *State) IndexOrigin() uint64 { return max(s.Origin(), s.skips.last()) }
+
+// WasRestored reports whether Origin is that of a restore or a recovery.
 func (s *State) WasRestored() bool { return s.origin > 0 }
 
 // ShortIndex returns a number of at most 14 digits for a revision, for clients that would round a

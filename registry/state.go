@@ -18,8 +18,9 @@ import (
 type State struct {
 	core      core.State // what the topics share
 	clusterID string
-	first     uint64     // revision at which the cluster began
-	origin    uint64     // see IndexOrigin; 0 stands for first
+	first     uint64 // revision at which the cluster began
+	origin    uint64 // see Origin; 0 stands for first
+	skips     skips
 	retention Retention  // as it was set, 0 for a default
 	kept      Retention  // the same with the defaults in place
 	check     checkpoint // of the last Check
@@ -50,15 +51,16 @@ type checkpoint struct{ index, digest uint64 }
 
 // entryContext is what the commands of one entry share while it is applied.
 type entryContext struct {
-	proposer string
-	moment   leases.Moment
-	wall     int64 // wall time for renewals; in a replay it differs from core.Wall
-	again    bool  // the entry is replayed: only renewals have an effect
-	unheard  bool  // nobody needs the results of beats
-	inTxn    bool  // the command is a step of a Txn, so a Leave does not come from the holder
-	begun    int   // holds that began
-	events   []Event
-	record   []byte // buffer for the record of an event
+	proposer   string
+	moment     leases.Moment
+	wall       int64 // wall time for renewals; in a replay it differs from core.Wall
+	wallBefore int64 // core.Wall before this entry
+	again      bool  // the entry is replayed: only renewals have an effect
+	unheard    bool  // nobody needs the results of beats
+	inTxn      bool  // the command is a step of a Txn, so a Leave does not come from the holder
+	begun      int   // holds that began
+	events     []Event
+	record     []byte // buffer for the record of an event
 
 	changedMembers  []member        // see memberships.markChanged
 	changedProfiles []*owners.Owner // see profiles.adopt
@@ -102,7 +104,7 @@ func newState() *State {
 	return s
 }
 
-// Revision returns the number of committed changes.
+// Revision returns the number of the last committed change, or a later one to which the state has jumped.
 func (s *State) Revision() uint64 { return s.core.Revision }
 
 // Index returns the Raft index of the last applied entry. After a load it is the index of
@@ -200,6 +202,9 @@ func (s *State) Digest() uint64 {
 	}
 	if s.origin > 0 {
 		h = digest.Mix(h, s.origin)
+	}
+	if s.skips.total > 0 {
+		h = digest.MixString(h, string(s.skips.encode(nil)))
 	}
 	if meta := s.appendTopicMeta(nil); len(meta) > 0 {
 		h = digest.MixString(h, string(meta))

@@ -44,7 +44,7 @@ type CatalogServers struct {
 // that is too old, or from before a restore, gets the problem "compacted".
 type Catalog struct {
 	Revision uint64 `json:"revision"`
-	// FirstRevision is where the revisions began when the cluster was created or last restored.
+	// FirstRevision is where the revisions last jumped: at the bootstrap, a restore, or the start of a sole voter.
 	FirstRevision uint64         `json:"first_revision"`
 	Datacenter    string         `json:"datacenter"`
 	SharedNode    string         `json:"shared_node"`

@@ -32,7 +32,7 @@ type basis struct {
 func readBasis(r *registry.Replica, who registry.Identity) basis {
 	record, expectation, heartbeats := ledger.JobKeys(who)
 	b := basis{stored: r.IncidentValue(record), expectation: r.IncidentValue(expectation), heartbeats: r.IncidentValue(heartbeats)}
-	b.origin, b.restored = r.IndexOrigin(), r.WasRestored()
+	b.origin, b.restored = r.Origin(), r.WasRestored()
 	if b.epoch = r.EpochOf(who.NS, who.ID); b.epoch == 0 {
 		end, _ := r.Certificate(who.NS, who.ID)
 		b.ended = end.Epoch

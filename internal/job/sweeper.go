@@ -57,7 +57,7 @@ func (s *Sweeper) Sweep(ctx context.Context) (int, error) {
 	var now int64
 	var origin uint64
 	s.View(func(r *registry.Replica, mono time.Duration) {
-		now, origin = int64(r.ClusterNow(mono)), r.IndexOrigin()
+		now, origin = int64(r.ClusterNow(mono)), r.Origin()
 	})
 	if s.known == nil || origin != s.origin { // a restore replaces cluster time
 		s.since, s.resumed, s.origin, s.known = now, now, origin, nil

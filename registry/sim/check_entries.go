@@ -126,6 +126,8 @@ func (g *oracle) followCommand(n *node, e *entry, c registry.Command, res *regis
 		g.noteServe(e, c, res)
 	case *registry.SetRules:
 		g.rules = max(g.rules, c.Level)
+	case *registry.SkipRevisions:
+		g.checkSkip(res)
 	case *registry.Check:
 		if index, digest := n.replica.LastCheck(); index != e.index || digest == 0 {
 			g.w.fail("promise 10: the check in entry %d was recorded for entry %d", e.index, index)
@@ -137,6 +139,14 @@ func (g *oracle) followCommand(n *node, e *entry, c registry.Command, res *regis
 			g.w.mail.oracle.followCommand(e, c, res)
 		}
 	}
+}
+
+// checkSkip checks that the revision has risen, at least to the clock.
+func (g *oracle) checkSkip(res *registry.Result) {
+	if want := max(g.revision+1, registry.FirstRevision(g.wall)); res.Revision < want {
+		g.w.fail("promise 5: a skip leads to revision %d, want at least %d", res.Revision, want)
+	}
+	g.revision = res.Revision
 }
 
 // checkEvent checks the revision and the time of an event.
@@ -230,9 +240,6 @@ func (g *oracle) followGrant(e *entry, c *registry.Grant, ev *registry.Event) {
 		client: client, id: c.ID, epoch: epoch, spec: spec, ttl: ttl, live: true, heard: g.wall, granted: g.wall,
 		proposed: e.proposed, committed: e.committed,
 	})
-	for uint64(len(g.byEpoch)) <= epoch {
-		g.byEpoch = append(g.byEpoch, 0)
-	}
 	g.byEpoch[epoch] = int32(len(g.leases))
 	g.holders[client] = len(g.leases)
 	if c.Key != "" {

@@ -19,7 +19,7 @@ type oracle struct {
 	digests   []uint64 // digest of the state after each entry, from the first replica that applied it
 	revisions []uint64
 	leases    []lease
-	byEpoch   []int32           // by epoch: 1 + index in leases
+	byEpoch   map[uint64]int32  // by epoch: 1 + index in leases
 	holders   [ids]int          // by index of the client whose id it is: 1 + index in leases
 	keys      map[string]uint64 // epoch that was granted for each idempotency key
 	served    []int8            // by term: 1 + index of the node whose Serve took effect
@@ -88,7 +88,7 @@ func (g *oracle) reset(w *World) {
 	}
 	*g = oracle{
 		w: w, log: g.log[:0], digests: g.digests[:0], revisions: g.revisions[:0],
-		leases: g.leases[:0], byEpoch: g.byEpoch[:0], keys: keys, served: g.served[:0], events: g.events,
+		leases: g.leases[:0], byEpoch: make(map[uint64]int32), keys: keys, served: g.served[:0], events: g.events,
 		policy: policyOracle{w: w}, owners: ownerOracle{w: w, lastSeen: map[string]int64{}},
 		deliveries: deliveryOracle{w: w, sent: make(map[registry.MessageID]*delivery)},
 	}
@@ -97,10 +97,10 @@ func (g *oracle) reset(w *World) {
 
 // leaseOf returns the lease of an epoch, or nil.
 func (g *oracle) leaseOf(epoch uint64) *lease {
-	if epoch >= uint64(len(g.byEpoch)) || g.byEpoch[epoch] == 0 {
-		return nil
+	if i := g.byEpoch[epoch]; i != 0 {
+		return &g.leases[i-1]
 	}
-	return &g.leases[g.byEpoch[epoch]-1]
+	return nil
 }
 
 // holderOf returns the live lease of an id, or nil.

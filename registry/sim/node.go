@@ -165,6 +165,9 @@ func (n *node) noticeLeadership() {
 		e := n.w.newEntry(n, &registry.Serve{Term: n.leadTerm, ClusterID: "c", Retention: n.w.drawRetention()})
 		if n.w.seed%2 == 1 || n.leadTerm > 2 || n.w.hasOwners() { // so that the rules change both in new clusters and in running ones
 			e.content.Commands = append(e.content.Commands, &registry.SetRules{Level: registry.LatestRules})
+			if n.w.seed%5 == 3 { // only a sole voter needs it, but it must be safe under every fault
+				e.content.Commands = append(e.content.Commands, &registry.SkipRevisions{})
+			}
 		}
 		n.propose(e)
 	case !n.leading && n.leadTerm != 0:

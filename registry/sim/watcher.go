@@ -122,6 +122,11 @@ func (v *watcher) epochsOf(page registry.Page) (epochs [ids]uint64) {
 func (v *watcher) checkPastList(n *node) {
 	forgotten, _ := v.w.oracle.events.forgottenUpTo(n)
 	revision := uint64(v.w.watchRandom.n(int(n.replica.Revision()) + 1))
+	if s := &v.w.oracle.events; n.replica.WasSkipped(revision) { // as most are after a skip
+		if count := uint64(s.countUpTo(n.replica.Revision())); count > 0 {
+			revision = s.events[revision%count].Revision
+		}
+	}
 	page, kept := n.replica.ListAt(registry.Query{NS: ns, Limit: ids}, revision)
 	lived := v.w.oracle.events.livedAt(revision)
 	switch {

@@ -37,13 +37,14 @@ type Feed struct {
 	node     Node
 	listings listings
 
-	mu         sync.Mutex // guards all below; taken before the lock of the replica
-	version    registry.Version
-	origin     uint64   // the replica's IndexOrigin
-	oldest     uint64   // the replica's OldestEvent
-	from, upTo uint64   // changes has all after from, up to upTo, which ends a transaction
-	changes    []change // oldest first
-	size       tally    // of changes
+	mu          sync.Mutex // guards all below; taken before the lock of the replica
+	version     registry.Version
+	origin      uint64   // the replica's Origin
+	indexOrigin uint64   // the replica's IndexOrigin
+	oldest      uint64   // the replica's OldestEvent
+	from, upTo  uint64   // changes has all after from, up to upTo, which ends a transaction
+	changes     []change // oldest first
+	size        tally    // of changes
 	// bookmark is the revision at which all polls were last told to respond, so that no agent holds a
 	// revision that the event log is about to drop.
 	bookmark      uint64
@@ -73,7 +74,7 @@ func (f *Feed) Changes(ns string, after uint64) (page wire.Catalog, due bool, er
 			return page, true, err
 		}
 	}
-	page = wire.Catalog{Revision: upTo, FirstRevision: f.origin, Entries: []wire.CatalogEntry{}, More: upTo < f.upTo}
+	page = wire.Catalog{Revision: upTo, FirstRevision: f.indexOrigin, Entries: []wire.CatalogEntry{}, More: upTo < f.upTo}
 	var size tally
 	for i := sort.Search(len(changes), func(i int) bool { return changes[i].Revision > after }); i < len(changes); i++ {
 		c := &changes[i]
@@ -154,7 +155,8 @@ func (f *Feed) advance() {
 			if r.Version().Reaches(f.version) { // else a snapshot or a backup has replaced the replica
 				events, kept = r.EventsAfter(f.upTo, viewStep)
 			}
-			f.version, f.origin, f.oldest, revision = r.Version(), r.IndexOrigin(), r.OldestEvent(), r.Revision()
+			f.version, f.origin, f.oldest, revision = r.Version(), r.Origin(), r.OldestEvent(), r.Revision()
+			f.indexOrigin = r.IndexOrigin()
 		})
 		if !kept {
 			f.from, f.upTo, f.changes, f.size = revision, revision, nil, tally{}

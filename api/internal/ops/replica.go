@@ -51,13 +51,14 @@ func (s *Service) AwaitRevision(ctx context.Context, revision uint64) error {
 // position of a watch or a cursor, or at_revision. A replica that lags behind the leader
 // reaches it within moments. When the leader does not know the revision either, it comes
 // from another cluster, perhaps from one that had this address before. The error is then
-// a [watch.CompactedError], as for a position that is no longer kept.
+// a [watch.CompactedError], as for a position that is no longer kept. The same holds for a
+// revision that the cluster has lost, because its only voter started from an older copy.
 func (s *Service) AwaitPosition(ctx context.Context, revision uint64) error {
 	if revision == 0 {
 		return nil
 	}
 	if has, _ := s.Revisions(); revision <= has {
-		return nil
+		return s.checkPosition(revision)
 	}
 	ctx, cancel := context.WithTimeout(ctx, wire.MaxMinRevWait)
 	defer cancel()
@@ -67,10 +68,17 @@ func (s *Service) AwaitPosition(ctx context.Context, revision uint64) error {
 	case err != nil:
 		return fmt.Errorf("%w: this node has not reached revision %d, and no leader can confirm that it exists", backend.ErrTooStale, revision)
 	}
-	if has, oldest := s.Revisions(); revision > has {
-		return &watch.CompactedError{After: revision, Oldest: oldest}
-	}
-	return nil
+	return s.checkPosition(revision)
+}
+
+// checkPosition returns a [watch.CompactedError] for a revision that the replica has never had.
+func (s *Service) checkPosition(revision uint64) (err error) {
+	s.Node.View(func(r *registry.Replica, _ time.Duration) {
+		if revision > r.Revision() || r.WasSkipped(revision) {
+			err = &watch.CompactedError{After: revision, Oldest: r.OldestEvent()}
+		}
+	})
+	return err
 }
 
 // Revisions returns the replica's revision, and that of the oldest event kept.

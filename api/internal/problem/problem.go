@@ -138,7 +138,7 @@ func noQuorum(method string) string {
 func compactedProblem(err *watch.CompactedError) *wire.Problem {
 	text := "events after revision %d are no longer all kept: start again without a revision"
 	if err.Oldest > 0 && err.After >= err.Oldest {
-		text = "revision %d is ahead of this cluster, so it comes from another cluster: start again without a revision"
+		text = "revision %d is unknown to this cluster, so it comes from another cluster or from data that was lost: start again without a revision"
 	}
 	p := wire.NewProblem(wire.CodeCompacted, fmt.Sprintf(text, err.After))
 	p.OldestRevision = err.Oldest

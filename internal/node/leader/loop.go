@@ -176,9 +176,14 @@ func (l *Loop) proposeServe(ctx context.Context, lead *tenure) {
 	lead.log = NewLog(l.cfg.NodeID, l.cfg.Store)
 
 	var commands []registry.Command
+	level := l.cfg.Store.Rules()
 	if rise := l.nextRules(); rise != nil {
 		l.logRise(rise)
 		commands = append(commands, rise)
+		level = rise.Level
+	}
+	if level >= registry.SkipRules && l.isRestartedSoleVoter() {
+		commands = append(commands, &registry.SkipRevisions{})
 	}
 	commands = append(commands, &registry.Serve{
 		Term:      lead.term,
@@ -196,6 +201,9 @@ func (l *Loop) proposeServe(ctx context.Context, lead *tenure) {
 		}
 	})
 }
+
+// isRestartedSoleVoter reports whether no other voter could tell this node that its data is out of date.
+func (l *Loop) isRestartedSoleVoter() bool { return l.cfg.IsFounded() && len(l.cfg.Voters()) == 1 }
 
 // mayServe takes a cluster for a new one only once the log is applied: after a crash state.db may
 // lack even the first Serve, and a new cluster begins at the latest rules level despite a hold.

@@ -76,8 +76,9 @@ type Faults struct {
 	SharedBodyDropped bool // a body is deleted with the first message that shares it
 
 	// Of the log of events.
-	EventSkipped bool // of the burials of one entry only the first is logged
-	CompactedLie bool // forgotten events are said to be kept
+	EventSkipped      bool // of the burials of one entry only the first is logged
+	CompactedLie      bool // forgotten events are said to be kept
+	SkipForgetsEvents bool // the start of a sole voter forgets the events, as a restore does
 
 	// Of the durable image.
 	AckUnsaved        bool // an acknowledgement is not written
