@@ -33,6 +33,9 @@ type Local struct {
 	Version     string // of rollcall
 	Expect      int    // the value of --bootstrap-expect
 	Fresh       bool   // the data directory has no Raft state yet
+
+	// AdmitsNoVoter says that the node is a sole voter whose settings forbid it to admit another.
+	AdmitsNoVoter bool
 }
 
 // Member is the state of one node as gossip sees it. It is a hint: gossip never ends a

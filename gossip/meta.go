@@ -19,8 +19,9 @@ const metaVersion = 1
 const MaxMeta = memberlist.MetaMaxSize
 
 const (
-	flagFresh   = 1 << iota // no Raft state yet
-	flagLeaving             // the process is leaving: its death is a departure
+	flagFresh         = 1 << iota // no Raft state yet
+	flagLeaving                   // the process is leaving: its death is a departure
+	flagAdmitsNoVoter             // see Local
 )
 
 var (
@@ -65,6 +66,9 @@ func (m *meta) flags() byte {
 	if m.Leaving {
 		f |= flagLeaving
 	}
+	if m.AdmitsNoVoter {
+		f |= flagAdmitsNoVoter
+	}
 	return f
 }
 
@@ -78,6 +82,7 @@ func decodeMeta(b []byte) (meta, error) {
 	}
 	var m meta
 	m.Fresh, m.Leaving = b[1]&flagFresh != 0, b[1]&flagLeaving != 0
+	m.AdmitsNoVoter = b[1]&flagAdmitsNoVoter != 0
 	r := metaReader{rest: b[2:]}
 	m.Expect = r.number()
 	m.Started = r.varint()

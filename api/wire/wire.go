@@ -438,6 +438,8 @@ type Node struct {
 	BlocksMail bool `json:"blocks_mail,omitempty"`
 	// BootstrapsAlone says that the node could bootstrap a cluster by itself if it lost its data.
 	BootstrapsAlone bool `json:"bootstraps_alone,omitempty"`
+	// AdmitsNoVoter says that such a node is the only voter, and therefore admits no node that could vote.
+	AdmitsNoVoter bool `json:"admits_no_voter,omitempty"`
 	// LostVoterData says that the node has returned with another data directory, and that its
 	// earlier one still counts as a voter.
 	LostVoterData bool `json:"lost_voter_data,omitempty"`

@@ -54,6 +54,9 @@ func (f *founding) advance(ctx context.Context, seen []gossip.Member) (waits str
 	if f.edge || !f.dir.Fresh() {
 		return "to be adopted by the leader", nil
 	}
+	if waits := waitsForAdmission(seen); waits != "" {
+		return waits, f.abandonCandidacy("a cluster exists")
+	}
 	if clusters := clusterIDs(seen); len(clusters) > 0 {
 		return fmt.Sprintf("to be adopted by the leader of cluster %v", clusters), f.abandonCandidacy("a cluster exists")
 	}
@@ -321,6 +324,8 @@ func (f *founding) refusalReason(req promiseRequest, clusters []string) string {
 		return fmt.Sprintf("%s belongs to cluster %s", self.ServerID(), self.ClusterID)
 	case len(clusters) > 0:
 		return fmt.Sprintf("%s sees cluster %v and waits to be adopted by its leader", self.ServerID(), clusters)
+	case waitsForAdmission(f.processes()) != "":
+		return fmt.Sprintf("%s waits for the only voter of a cluster to return", self.ServerID())
 	case f.isSettling():
 		return fmt.Sprintf("%s is still looking for an existing cluster", self.ServerID())
 	case f.edge:

@@ -30,8 +30,10 @@
 // Two candidates need two separate sets of N nodes. So fewer than 2N new nodes found at
 // most one cluster, whatever they see of each other.
 //
-// A node with neither setting bootstraps alone, even if it has lost the disk with which it
-// belonged to a cluster. Fence stops it when that cluster contacts it.
+// A node with --bootstrap-expect 1, or with neither setting, bootstraps alone, even if it has
+// lost the disk with which it belonged to a cluster. So while it is the only voter, it admits
+// only edges. A member of a larger cluster can still be given such settings. If it has neither
+// setting and bootstraps again, Fence stops it when that cluster contacts it.
 //
 // # Joining
 //
@@ -318,6 +320,7 @@ func (m *Membership) runRound(ctx context.Context) {
 		m.logRarely(slog.LevelWarn, "cannot record which nodes are voters", "error", err)
 	}
 	m.reportConflicts(processes)
+	m.reportAdmission(processes, servers)
 	if err := m.config.Failing.Track(taskFence, m.config.Fence.disarmIfGrown(servers)); err != nil {
 		m.logRarely(slog.LevelWarn, "cannot record that the cluster has grown", "error", err)
 	}

@@ -81,6 +81,8 @@ type NodeView struct {
 	Version    string
 	// BootstrapsAlone says that the node could bootstrap a cluster by itself if it lost its data.
 	BootstrapsAlone bool
+	// AdmitsNoVoter says that such a node is the only voter.
+	AdmitsNoVoter bool
 	// LostVoterData says that a voter has the name of the node, and another data directory.
 	LostVoterData bool
 }
@@ -129,6 +131,7 @@ func newNodeView(p gossip.Member) NodeView {
 		ID: p.Node, ServerID: serverID(p), HTTPAddr: p.HTTPAddr, RaftAddr: p.RaftAddr,
 		GossipAddr: p.GossipAddr, Gossip: p.Status, Version: p.Version, Role: RoleJoining,
 		BootstrapsAlone: p.Expect == 1 && p.Role != roleEdge,
+		AdmitsNoVoter:   p.AdmitsNoVoter,
 	}
 	if p.Role == roleEdge {
 		v.Role = RoleEdge

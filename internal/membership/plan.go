@@ -37,6 +37,8 @@ type View struct {
 	Removed map[string]bool
 	// RemovedIsStale says that Removed may lack the newest ones, so that no node may be added.
 	RemovedIsStale bool
+	// AdmitsNoVoter says that only edges may be added, and that no node may get a vote; see Config.admitsNoVoter.
+	AdmitsNoVoter bool
 	// Deferred are the ids of the servers for which a change has just failed.
 	Deferred map[string]bool
 	// RecentlyHandedOver says that this leader handed over a short time ago, and leads
@@ -120,6 +122,9 @@ func (v *View) newcomers() []gossip.Member {
 	}
 	var list []gossip.Member
 	for id, p := range currentProcesses(v.Processes, serverID) {
+		if v.AdmitsNoVoter && p.Role != roleEdge {
+			continue
+		}
 		ours := p.ClusterID == "" || p.ClusterID == v.ClusterID
 		if p.Live() && ours && p.RaftAddr != "" && findServer(v.Servers, id) == nil && !v.Removed[id] && !v.Deferred[id] {
 			list = append(list, p)

@@ -77,6 +77,7 @@ func (r *reconciler) newView(processes []gossip.Member, servers []raftstore.Serv
 		Self: self.ServerID(), ClusterID: self.ClusterID,
 		Servers: servers, Processes: processes, Contacts: make(map[string]Contact, len(servers)), CannotReachLeader: make(map[string]bool),
 		Committed: r.config.Store.Committed(), Removed: removed, RemovedIsStale: !current, Deferred: make(map[string]bool),
+		AdmitsNoVoter:      r.config.admitsNoVoter(servers),
 		RecentlyHandedOver: r.stepDowns.isRecent(time.Now()),
 		Expect:             r.config.Expect, MaxVoters: r.config.MaxVoters, DeadNodeAfter: r.config.DeadNodeAfter,
 		GrowAfter: r.config.GrowAfter, Waiting: r.arrivals.waiting(), Size: int(r.arrivals.size.Load()),

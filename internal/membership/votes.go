@@ -128,6 +128,9 @@ func Voters(candidates, expect, limit int) int {
 
 // planPromote makes a spare that has caught up a voter, if one more is wanted.
 func planPromote(v *View) Action {
+	if v.AdmitsNoVoter {
+		return Action{}
+	}
 	ready, voters := v.readySpares(), countVoters(v.Servers)
 	if len(ready) == 0 || voters >= Voters(voters+len(ready), v.expectedVoters(), v.voterLimit()) {
 		return Action{}

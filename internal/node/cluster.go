@@ -55,7 +55,8 @@ func (n *Node) LocalCluster() (wire.Cluster, error) {
 		c.Nodes = append(c.Nodes, wire.Node{
 			ID: v.ID, HTTPAddr: v.HTTPAddr, RaftAddr: v.RaftAddr, GossipAddr: v.GossipAddr,
 			Role: v.Role, Gossip: v.Gossip, Version: v.Version, BootstrapsAlone: v.BootstrapsAlone, LostVoterData: v.LostVoterData,
-			Applied: applied, LastContactMS: since, DiskFull: disk == membership.DiskFull, DiskSlow: disk == membership.DiskSlow,
+			AdmitsNoVoter: v.AdmitsNoVoter,
+			Applied:       applied, LastContactMS: since, DiskFull: disk == membership.DiskFull, DiskSlow: disk == membership.DiskSlow,
 			BlocksMail: n.space.BlocksMail(v.ServerID), StalenessMS: new(n.serverStaleness(v.ServerID)),
 		})
 	}

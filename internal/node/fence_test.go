@@ -17,7 +17,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore"
 )
 
-// grownCluster began as n1 without --join, and then grew by n2 and n3.
+// grownCluster began as n1 without --join, and then grew by n2 and n3. n1 has lost its --join again.
 type grownCluster struct {
 	*cluster
 	security config.Security
@@ -61,9 +61,17 @@ func (c grownCluster) start(i, expect int, join ...string) *runningNode {
 	return c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: expect, Join: append([]string{}, join...), Security: c.security})
 }
 
+// grow adds two voters to n1, which has --join only while it admits them.
 func (c grownCluster) grow(a, b int) {
+	c.awaitReady()
+	c.stop("n1")
+	c.start(1, 0, testHost(a))
 	c.start(a, 0, testHost(1))
 	c.start(b, 0, testHost(1))
+	c.awaitThreeVoters()
+
+	c.stop("n1")
+	c.start(1, 0)
 	c.awaitThreeVoters()
 }
 

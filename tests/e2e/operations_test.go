@@ -192,7 +192,7 @@ func (c cluster) join(with cluster) {
 		join = append(join, p.goss)
 	}
 	for _, p := range c {
-		p.args = []string{"--bootstrap-expect", "1", "--join", strings.Join(join, ",")}
+		p.args = []string{"--join", strings.Join(join, ",")}
 	}
 }
 
@@ -201,6 +201,10 @@ func (c cluster) join(with cluster) {
 func TestOperatorsKeepLeasesAlive(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 5, 1)
+	c[0].start()
+	c[:1].awaitReady(t, 20*time.Second)
+	c.join(nil)
+	c[0].stop()
 	c[0].start()
 	c[:1].awaitReady(t, 20*time.Second)
 	f := launch(t, c.endpoints(), 100, 4*time.Second, time.Second)

@@ -93,7 +93,7 @@ api/dns api/consul: api api/consul/internal/* api/internal/* api/wire registry i
 internal/secret: api/wire
 internal/peer: internal/secret
 internal/collector: registry
-internal/membership: gossip raftstore internal/peer
+internal/membership: api/wire gossip raftstore internal/peer
 internal/tools/history: api/wire
 internal/backup: api/wire raftstore
 api/internal/scenario_test:

@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -72,7 +74,10 @@ func findMemberView(ctx context.Context, config clientsdk.Config) (*wire.Cluster
 }
 
 func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
-	if c.ClusterID == "" {
+	waiting, _ := c.WaitingNodes()
+	if c.ClusterID == "" && len(waiting) > 0 {
+		fmt.Fprint(w, "the node that responded belongs to no cluster yet\n\n")
+	} else if c.ClusterID == "" {
 		fmt.Fprint(w, "no cluster has been bootstrapped yet\n\n")
 	} else {
 		leader := cmp.Or(c.Leader, "none known")
@@ -85,7 +90,7 @@ func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
 	if err := t.Print(); err != nil {
 		return err
 	}
-	if c.ClusterID == "" && len(c.Nodes) > 1 {
+	if c.ClusterID == "" && len(c.Nodes) > 1 && len(waiting) == 0 {
 		fmt.Fprint(w, "\nThe node that responded has no data, and cannot tell whether the others have any: run rollcall doctor before you empty a data directory\n")
 	}
 	for _, n := range c.Nodes {
@@ -102,6 +107,9 @@ func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
 			fmt.Fprintf(w, "\n%s: its disk is slow, writes take more than 200 ms\n", render.Printable(n.ID))
 		}
 	}
+	for _, id := range c.UnsafeNodes() {
+		fmt.Fprintf(w, "\n%s\n%s\n", render.Printable(ExplainUnsafeNode(c, id)), render.Printable(wire.CureBootstrapsAlone(id)))
+	}
 	if c.RulesBlocked != nil {
 		problem, advice := ExplainBlockedRules(c)
 		fmt.Fprintf(w, "\n%s\n%s\n", render.Printable(problem), render.Printable(advice))
@@ -113,18 +121,28 @@ func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
 	return printHolds(w, c.Protection.Holds)
 }
 
+// ExplainUnsafeNode says what follows from the settings of one of c.UnsafeNodes.
+func ExplainUnsafeNode(c *wire.Cluster, id string) string {
+	problem := wire.ExplainBootstrapsAlone(id)
+	if waiting, first := c.WaitingNodes(); first == id {
+		return problem + ", so these nodes wait to be admitted: " + strings.Join(waiting, ", ")
+	}
+	return problem + ", and a lock could then have two holders"
+}
+
 // explainNodes says what the table cannot show about the nodes without a vote.
 func explainNodes(cmd *cobra.Command, c *wire.Cluster) {
 	if c.Leader == "" {
 		return
 	}
 
+	waiting, _ := c.WaitingNodes()
 	for _, n := range c.Nodes {
 		id, joining := render.Printable(n.ID), n.Role == "joining"
 		isBehind := n.LastContactMS < command.StaleAfter.Milliseconds() && n.StalenessMS != nil && *n.StalenessMS > command.StaleAfter.Milliseconds()
 
 		switch {
-		case n.LostVoterData: // printCluster explains it
+		case n.LostVoterData, slices.Contains(waiting, n.ID): // printCluster explains it
 		case n.DiskFull && isBehind && (joining || n.Role == "edge"):
 			cmd.PrintErrf("rollcall: %s has stopped replicating and refuses clients: free or enlarge its disk\n", id)
 		case joining && n.Gossip == "alive":

@@ -302,13 +302,8 @@ func (e *examination) checkMembers(c *wire.Cluster) (out []finding) {
 
 // checkJoin names the nodes that could split the cluster after losing their disks.
 func checkJoin(c *wire.Cluster) (out []finding) {
-	for _, n := range c.Nodes {
-		if n.BootstrapsAlone && len(c.Nodes) > 1 {
-			out = append(out, finding{
-				verdictWarn, "join", n.ID + " can bootstrap a second cluster if it loses its disk, and a lock could then have two holders",
-				"restart " + n.ID + " with --join naming the other nodes, and without --bootstrap-expect 1",
-			})
-		}
+	for _, id := range c.UnsafeNodes() {
+		out = append(out, finding{verdictWarn, "join", cluster.ExplainUnsafeNode(c, id), wire.CureBootstrapsAlone(id)})
 	}
 	return out
 }

@@ -25,6 +25,23 @@ func TestDoctorAsksForJoinOnTheFirstNode(t *testing.T) {
 	}
 }
 
+func TestDoctorNamesTheNodesThatWaitForTheFirstOne(t *testing.T) {
+	e := healthyCluster()
+	c := e.clusterView()
+	c.Nodes[0].BootstrapsAlone, c.Nodes[0].AdmitsNoVoter = true, true
+	c.Nodes[1].Role, c.Nodes[2].Role = "joining", "edge"
+
+	got := fmt.Sprint(e.findings())
+	if want := "wait to be admitted: " + c.Nodes[1].ID + " restart " + c.Nodes[0].ID; !strings.Contains(got, want) || strings.Contains(got, "spare") {
+		t.Errorf("got %s, want %q and no spare", got, want)
+	}
+
+	c.Nodes[1].Role = "edge"
+	if found := e.findings(); slices.ContainsFunc(found, asksForJoin) {
+		t.Errorf("a single node with edges: got %v, want no advice on --join", found)
+	}
+}
+
 func TestDoctorExplainsAFencedDirectory(t *testing.T) {
 	dir, record := t.TempDir(), []byte(`cluster "c2" implicit true fenced-by "node n2 of cluster c1"`)
 	record = fmt.Appendf(record, " %08x\n", crc32.Checksum(record, crc32.MakeTable(crc32.Castagnoli)))

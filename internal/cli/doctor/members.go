@@ -63,10 +63,12 @@ func (e *examination) isExplainedByLostData(t wire.FailingTask) bool {
 // checkVotes explains why nodes that run have no vote.
 func (e *examination) checkVotes(c *wire.Cluster) (out []finding) {
 	var emptied, spares []string
+	waiting, _ := c.WaitingNodes()
 	for i := range c.Nodes {
 		switch n := &c.Nodes[i]; {
 		case n.LostVoterData:
 			emptied = append(emptied, n.ID)
+		case slices.Contains(waiting, n.ID): // checkJoin explains it
 		case n.Role == "joining" && e.isRunning(n) && !e.nodes[n.ID].standsAside():
 			spares = append(spares, n.ID)
 		}
