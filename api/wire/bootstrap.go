@@ -1,13 +1,11 @@
 package wire
 
-// CureBootstrapsAlone says which flags make a node safe that has Node.BootstrapsAlone.
+// RiskOfBootstrapsAlone says what is wrong with a node that has Node.BootstrapsAlone. It follows the node's name.
+const RiskOfBootstrapsAlone = "would bootstrap a second cluster if it lost its disk"
+
+// CureBootstrapsAlone says which flags make such a node safe.
 func CureBootstrapsAlone(node string) string {
 	return "restart " + node + " with --join naming the other nodes, and without --bootstrap-expect 1"
-}
-
-// ExplainBootstrapsAlone says what is wrong with such a node.
-func ExplainBootstrapsAlone(node string) string {
-	return node + " would bootstrap a second cluster if it lost its disk"
 }
 
 // UnsafeNodes returns the ids of the nodes whose settings could split the cluster, or keep it from

@@ -68,7 +68,7 @@ func (in *Incident) Thing() wire.ThingRef {
 // findingStates has the state of a subject by the source of its finding.
 var findingStates = map[string]string{
 	wire.SourceCertificate: thing.Expiring, wire.SourceCheck: thing.Warning, wire.SourceRelease: thing.Stuck, wire.SourceJob: thing.Late,
-	wire.SourceSpace: thing.Warning,
+	wire.SourceSpace: thing.Warning, wire.SourceBootstrap: thing.Warning,
 }
 
 // condition returns the state of the subject of an open incident, and what a summary adds to it.

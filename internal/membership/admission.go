@@ -41,7 +41,7 @@ func (m *Membership) reportAdmission(processes []gossip.Member, servers []raftst
 }
 
 func whyNotAdmitted(first string) string {
-	return fmt.Sprintf("because %s: %s", wire.ExplainBootstrapsAlone(first), wire.CureBootstrapsAlone(first))
+	return fmt.Sprintf("because %s %s: %s", first, wire.RiskOfBootstrapsAlone, wire.CureBootstrapsAlone(first))
 }
 
 // waitsForAdmission returns what a new node waits for, in the form of Membership.Waits, if a sole

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
@@ -61,6 +62,20 @@ func (n *Node) LocalCluster() (wire.Cluster, error) {
 		})
 	}
 	return c, err
+}
+
+// findUnsafeNodes returns the findings of wire.SourceBootstrap, by node id.
+func (n *Node) findUnsafeNodes() map[string]incident.Finding {
+	c, err := n.LocalCluster()
+	if err != nil {
+		return nil // the findings stand until the next poll
+	}
+
+	found := make(map[string]incident.Finding)
+	for _, id := range c.UnsafeNodes() {
+		found[id] = incident.Finding{Warning: true, Text: wire.RiskOfBootstrapsAlone + ": " + wire.CureBootstrapsAlone(id)}
+	}
+	return found
 }
 
 // AnyDiskFull reports whether the disk of some node is nearly full.

@@ -122,3 +122,25 @@ func TestSoleVoterGivesNoVoteToEdgesThatBecomeSpares(t *testing.T) {
 		c.mustRequest(n1, "GET", "/readyz", nil, http.StatusOK)
 	})
 }
+
+func TestFollowerWithUnsafeSettingsHasAnIncidentUntilTheyAreFixed(t *testing.T) {
+	runGrown(t, "none", func(t *testing.T, c grownCluster) {
+		if c.awaitLeader().name == "n1" {
+			t.Fatal("got n1 as the leader, want it to follow after its restart")
+		}
+		sleep(5 * time.Second)
+
+		want := "node n1 " + wire.RiskOfBootstrapsAlone + ": " + wire.CureBootstrapsAlone("n1")
+		open := c.listIncidents(c.nodes["n1"], "").Incidents
+		if len(open) != 1 || open[0].Summary != want || open[0].Severity != wire.SeverityWarning {
+			t.Fatalf("got %+v, want the warning %q", open, want)
+		}
+
+		c.stop("n1")
+		c.start(1, 0, testHost(2))
+		sleep(70 * time.Second)
+		if open := c.listIncidents(c.nodes["n1"], "").Incidents; len(open) != 0 {
+			t.Errorf("got %+v, want no incident", open)
+		}
+	})
+}

@@ -321,6 +321,7 @@ func (n *Node) openIncidents() error {
 		Logger:    n.log,
 		NodeSources: []evaluator.NodeSource{
 			{Name: wire.SourceSpace, Findings: func() map[string]incident.Finding { return incident.SpaceFindings(n.space.Shortages()) }},
+			{Name: wire.SourceBootstrap, Findings: n.findUnsafeNodes},
 		},
 	})
 	return nil

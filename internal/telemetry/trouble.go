@@ -21,7 +21,7 @@ var (
 )
 
 // publicKinds are the kinds whose names other metrics show too. The names of the others are ids, owners or hosts.
-var publicKinds = []string{thing.Namespace, thing.Node, thing.Space, thing.Service, thing.Lock}
+var publicKinds = []string{thing.Namespace, thing.Node, thing.Space, thing.Bootstrap, thing.Service, thing.Lock}
 
 // Trouble is a collector that counts the things with an open incident, the gravest first.
 type Trouble struct {

@@ -137,7 +137,7 @@ function foldedList(folded) {
 }
 
 /** These kinds have no page but that of their incident. */
-const PAGELESS = ['receiver', 'space', 'client', 'namespace'];
+const PAGELESS = ['receiver', 'space', 'bootstrap', 'client', 'namespace'];
 
 /** @param {ThingRef} thing */
 export function kindAndLink(thing) {

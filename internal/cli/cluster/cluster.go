@@ -123,7 +123,7 @@ func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
 
 // ExplainUnsafeNode says what follows from the settings of one of c.UnsafeNodes.
 func ExplainUnsafeNode(c *wire.Cluster, id string) string {
-	problem := wire.ExplainBootstrapsAlone(id)
+	problem := id + " " + wire.RiskOfBootstrapsAlone
 	if waiting, first := c.WaitingNodes(); first == id {
 		return problem + ", so these nodes wait to be admitted: " + strings.Join(waiting, ", ")
 	}

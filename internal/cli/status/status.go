@@ -88,7 +88,7 @@ func (c *statusCommand) parse(args []string) (kind, name string, err error) {
 	if len(args) > 0 {
 		kind = thing.ParseKind(args[0])
 	}
-	if (kind == thing.Mail || kind == thing.Space) && len(args) == 1 { // many a service has such a name
+	if (kind == thing.Mail || kind == thing.Space || kind == thing.Bootstrap) && len(args) == 1 { // many a service has such a name
 		kind = ""
 	}
 	if kind == "" || len(args) == 2 {

@@ -40,7 +40,7 @@ var alertNames = map[Kind]string{
 	kindDied: "RollcallInstanceDied", kindCritical: "RollcallCheckCritical",
 	kindReceiver: "RollcallReceiverFailing", kindCertificate: "RollcallCertificateExpiring", kindRelease: "RollcallReleaseStuck",
 	kindMail: "RollcallMailInTrouble", kindCheck: "RollcallCheckWarning",
-	kindSpace: "RollcallSpaceShortage",
+	kindSpace: "RollcallSpaceShortage", kindBootstrap: "RollcallBootstrapUnsafe",
 }
 
 // labelName matches the names that every version of Alertmanager accepts.

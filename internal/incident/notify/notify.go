@@ -138,6 +138,7 @@ const (
 	kindVoter       Kind = "voter"
 	kindReceiver    Kind = wire.SourceReceiver
 	kindSpace       Kind = wire.SourceSpace
+	kindBootstrap   Kind = wire.SourceBootstrap
 	kindCertificate Kind = wire.SourceCertificate
 	kindCheck       Kind = wire.SourceCheck
 	kindRelease     Kind = wire.SourceRelease

@@ -22,6 +22,7 @@ const (
 	Namespace   = "namespace" // it has too many open incidents
 	Node        = "node"      // a voter of the cluster
 	Space       = "space"     // the disks, the memory and the mail capacity of the cluster
+	Bootstrap   = "bootstrap" // the flags with which a node would bootstrap a cluster
 	Receiver    = "receiver"
 	Certificate = "certificate"
 	Check       = "check"   // the checks of one instance or machine that warn
@@ -31,7 +32,7 @@ const (
 )
 
 // Kinds has all kinds, in the order of a list.
-var Kinds = []string{Namespace, Node, Space, Receiver, Machine, Service, Instance, Release, Check, Certificate, Mail, Job, Lock, Client, Device, Room, Person}
+var Kinds = []string{Namespace, Node, Space, Bootstrap, Receiver, Machine, Service, Instance, Release, Check, Certificate, Mail, Job, Lock, Client, Device, Room, Person}
 
 // The states. Jobs also have those of wire.Job.
 const (
@@ -88,7 +89,7 @@ func Plural(kind string) string {
 	switch kind {
 	case Person:
 		return "people"
-	case Mail, Space:
+	case Mail, Space, Bootstrap:
 		return kind
 	}
 	return kind + "s"
@@ -112,6 +113,8 @@ func Title(kind, name string) string {
 		return "mail for " + name
 	case Space:
 		return "the " + name
+	case Bootstrap:
+		return Title(Node, name)
 	}
 	return kind + " " + name
 }
