@@ -15,10 +15,9 @@ func newSkipBench(t *testing.T) *bench {
 	return b
 }
 
-// startAt loads the state again, and skips as a sole voter does that starts at that time.
+// startAt skips as a sole voter does that starts at that time.
 func (b *bench) startAt(at time.Time) {
 	b.t.Helper()
-	b.reload()
 	before, index := b.r.Revision(), ShortIndex(b.r.Revision(), b.r.IndexOrigin())
 
 	b.wall = at.UnixMilli() - 1000 // entry adds a second

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -109,6 +110,18 @@ func (w *world) start(t *testing.T, local gossip.Local, change ...func(*Config))
 	w.mu.Lock()
 	w.nodes = append(w.nodes, n)
 	w.mu.Unlock()
+	n.run(t)
+	return n
+}
+
+// startSoleVoter bootstraps a cluster of one node, and restarts that node with settings that admit others.
+func (w *world) startSoleVoter(t *testing.T, name string) *node {
+	t.Helper()
+	n := w.start(t, voter(name), func(c *Config) { c.Expect = 1 })
+	synctest.Wait()
+
+	n.stop()
+	n.m.config.Expect = 0
 	n.run(t)
 	return n
 }

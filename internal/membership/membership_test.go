@@ -80,8 +80,7 @@ func TestANodeAloneFoundsAtOnceUnlessItLooksForOthers(t *testing.T) {
 func TestANodeThatMeetsAnotherFreshOneFirstLooksOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld()
-		first := w.start(t, voter("n4"), func(c *Config) { c.Expect = 1 })
-		synctest.Wait()
+		first := w.startSoleVoter(t, "n4")
 		first.hide(true)
 		for _, name := range []string{"n1", "n2"} {
 			local := voter(name)
@@ -105,8 +104,7 @@ func TestNobodyFoundsBeforeItHasLooked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld()
 		looking := func(c *Config) { c.Gossip, c.Settle = unsure{c.Gossip}, 3*time.Second }
-		first := w.start(t, voter("n4"), func(c *Config) { c.Expect = 1 })
-		synctest.Wait()
+		first := w.startSoleVoter(t, "n4")
 		first.hide(true)
 		for _, name := range []string{"n1", "n2", "n3"} {
 			w.start(t, voter(name), looking)
