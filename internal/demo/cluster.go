@@ -90,7 +90,7 @@ func (c *cluster) longestRunning() *nodeRun {
 	return oldest
 }
 
-// start starts all nodes and waits until they are ready. The first founds the cluster.
+// start starts all nodes and waits until they are ready.
 func (c *cluster) start(ctx context.Context) error {
 	for _, m := range c.members {
 		if err := c.revive(m); err != nil {
@@ -148,7 +148,8 @@ func (c *cluster) openNode(m *member, at addresses) (*node.Node, error) {
 	n, err := node.Open(config.Config{
 		NodeID: m.id, DataDir: filepath.Join(c.cfg.DataDir, m.id),
 		HTTPAddr: at.http, RaftAddr: at.raft, GossipAddr: at.gossip, Join: join, Network: network,
-		DeadNodeAfter: 365 * 24 * time.Hour, // a killed node stays a member
+		BootstrapExpect: nodeCount,
+		DeadNodeAfter:   365 * 24 * time.Hour, // a killed node stays a member
 		// The third of the eight sensors that falls silent within a minute is held.
 		Protection:   []config.Protection{{Service: "sensor", Threshold: 0.3, MinPopulation: 4}},
 		Notify:       []receivers.Spec{alertReceiver(frontURL)},
