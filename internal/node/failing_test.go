@@ -105,7 +105,7 @@ func TestFailingSnapshotsAreListedUntilOneSucceeds(t *testing.T) {
 
 func TestUnreachableNewNodeIsListedByTheLeader(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		leader := c.startNode(1, 1)
+		leader := c.startFirstNode()
 		c.awaitReady()
 		c.peers.Cut(testHost(1), testHost(2)) // gossip still passes
 		deaf := c.startNode(2, 0)

@@ -32,7 +32,7 @@ func TestAWrongJoinFoundsNoSecondCluster(t *testing.T) {
 		if id := lost.dir.Identity().ClusterID; id != "" {
 			t.Errorf("it founded cluster %s", id)
 		}
-		c.startNodeAt("n1", testHost(1), config.Config{Join: []string{}}) // alone, as rollcall dev is
+		c.startFirstNode()
 		c.awaitReady()
 		c.grantLease(lost, "web-1", time.Minute)
 		if got, want := lost.dir.Identity().ClusterID, c.nodes["n1"].dir.Identity().ClusterID; got != want {
@@ -51,7 +51,7 @@ func TestAWrongJoinFoundsNoSecondCluster(t *testing.T) {
 // starts the next one ends, also at an even number of nodes.
 func TestEachNodeOfAGrowingClusterBecomesReady(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		c.startNode(1, 1)
+		c.startFirstNode()
 		c.startNodeAt("edge", "10.0.0.8", config.Config{Edge: true})
 		c.awaitReady()
 		for i, voters := range []int{1, 3, 3, 5, 5} {

@@ -131,6 +131,20 @@ func (c *cluster) startNode(i, expect int) *runningNode {
 	return c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: expect})
 }
 
+// startFirstNode bootstraps a cluster of n1 alone, and restarts n1 with settings that admit others.
+func (c *cluster) startFirstNode() *runningNode {
+	c.t.Helper()
+	alone := c.startNodeAt("n1", testHost(1), config.Config{Join: []string{}})
+	ctx, cancel := context.WithTimeout(c.t.Context(), c.readyTimeout)
+	defer cancel()
+	if err := alone.Ready(ctx); err != nil {
+		c.t.Fatal(err)
+	}
+
+	alone.stopAndCheck(c.t)
+	return c.startNode(1, 0)
+}
+
 func (c *cluster) startNodeAt(name, host string, cfg config.Config) *runningNode {
 	c.t.Helper()
 	return c.startNodeWith(name, host, cfg, options{})

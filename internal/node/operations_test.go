@@ -136,14 +136,14 @@ func (c *cluster) removeNode(r, via *runningNode) {
 // them, and down again, the leader removed too.
 func TestGrowsAndShrinksUnderLiveClients(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		c.startNode(1, 1)
+		c.startFirstNode()
 		c.awaitReady()
 		w := c.startLeaseHolders(8, 2*time.Second)
 		defer w.stopAndCheck()
 		for i := 2; i <= 4; i += 2 { // two at a time: an even number does not vote
-			c.startNode(i, 1)
+			c.startNode(i, 0)
 			sleep(3 * time.Second)
-			c.startNode(i+1, 1)
+			c.startNode(i+1, 0)
 			c.awaitVoters(i + 1)
 			w.useAllNodes()
 			sleep(3 * time.Second)
