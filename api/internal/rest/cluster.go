@@ -18,6 +18,8 @@ type Peers interface {
 	AddTokenUses(ctx context.Context, used map[string]wire.Time) (complete bool)
 	// AnyDiskFull reports whether the disk of some node is nearly full. It does not block.
 	AnyDiskFull() bool
+	// WaitsForDisk reports whether this node is the sole voter and its disk hangs.
+	WaitsForDisk() bool
 }
 
 // Admin serves the routes for operators: the cluster, backups and tokens.

@@ -97,6 +97,10 @@ func (h *Health) GetOverview(ctx context.Context, r *exchange.Request) (exchange
 }
 
 func (h *Health) verdict(r *exchange.Request, things *inventory.Snapshot, namespaces []string, voters wire.Voters) *wire.Verdict {
+	if h.Peers != nil && h.Peers.WaitsForDisk() { // no incident can be written, and every state may be outdated
+		return &wire.Verdict{Level: wire.SeverityCritical, Headline: "The disk of the only voter does not respond", Details: "writes are refused, and no lease expires"}
+	}
+
 	diskFull := h.Peers != nil && r.Caller.ReadsCluster() && h.Peers.AnyDiskFull()
 	return things.Verdict(namespaces, voters, diskFull, r.Caller)
 }

@@ -85,7 +85,7 @@ func (c *statusCommand) headline(s *summary) []string {
 	switch {
 	case !s.Cluster.Quorum:
 		return []string{"No quorum, so what follows may be out of date: " + s.Cluster.staleness() + "."}
-	case s.Cluster.Voters.Missing > 0 && v.Name == "":
+	case s.Cluster.Voters.Missing > 0 && v.Name == "", s.isClusterCritical():
 		place = "" // it is about the cluster
 	case sum(s.Kinds).Total == 0 && v.Details == "":
 		return []string{

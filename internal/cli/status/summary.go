@@ -113,7 +113,7 @@ func (c *statusCommand) fetchSummary(ctx context.Context, r *command.Client) (*s
 	if s.Trouble, err = allThings(ctx, r, query, first); err != nil {
 		return nil, err
 	}
-	s.verdict = newVerdict(cluster, cluster.Voters.Missing > 0 || slices.ContainsFunc(s.Trouble, needsAttention))
+	s.verdict = newVerdict(cluster, cluster.Voters.Missing > 0 || s.isClusterCritical() || slices.ContainsFunc(s.Trouble, needsAttention))
 	s.Notices = c.fetchNotices(ctx, r, s)
 
 	if view := readCluster(ctx, r); view != nil {
@@ -188,4 +188,9 @@ func sum(kinds []wire.KindCount) (all wire.KindCount) {
 		all.Total, all.Trouble, all.Silenced = all.Total+k.Total, all.Trouble+k.Trouble, all.Silenced+k.Silenced
 	}
 	return all
+}
+
+// isClusterCritical reports whether the verdict is critical although no namespace has the cause.
+func (s *summary) isClusterCritical() bool {
+	return s.Verdict.Level == wire.SeverityCritical && s.Verdict.NS == ""
 }
