@@ -71,6 +71,9 @@ func (s Shortage) Cure() string {
 	return s.enlargement()
 }
 
+// IsDiskOf reports whether the shortage is about the disk of a node.
+func (s Shortage) IsDiskOf(node string) bool { return s.Resource == ResourceDisk && s.Node == node }
+
 // Where names the resource, as in "the disk of n1".
 func (s Shortage) Where() string {
 	if s.Resource == ResourceMailBytes {

@@ -64,6 +64,9 @@ type Verdict struct {
 	// NS and Name are set if Headline names a thing.
 	NS   string `json:"ns,omitempty"`
 	Name string `json:"name,omitempty"`
+
+	// Shortage is set while the cluster refuses writes for lack of space, which concerns every namespace.
+	Shortage *Shortage `json:"shortage,omitempty"`
 }
 
 // KindCount counts the things of one kind.

@@ -376,6 +376,8 @@ type Cluster struct {
 	RulesHeld *RulesHeld `json:"rules_held,omitempty"`
 	// Empty says that a restore would discard nothing. It is false if no leader responds.
 	Empty bool `json:"empty,omitempty"`
+	// Shortages has what the voters lack, the worst first. It is complete only if a leader responds.
+	Shortages []Shortage `json:"shortages,omitempty"`
 }
 
 // RulesBlocked names the nodes that must be upgraded or removed before the rules level can
@@ -432,7 +434,7 @@ type Node struct {
 	Applied       uint64 `json:"applied"`
 	LastContactMS int64  `json:"last_contact_ms"`
 	Version       string `json:"version"`
-	DiskFull      bool   `json:"disk_full,omitempty"` // less than 5 % of the node's disk is free
+	DiskFull      bool   `json:"disk_full,omitempty"` // the node's disk is nearly full
 	DiskSlow      bool   `json:"disk_slow,omitempty"` // writes to the node's disk take more than 200 ms
 	// BlocksMail says that messages are refused, because the state has reached the capacity of the node's disk.
 	BlocksMail bool `json:"blocks_mail,omitempty"`

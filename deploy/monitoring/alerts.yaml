@@ -121,25 +121,22 @@ groups:
 
   - name: rollcall-nodes
     rules:
-      - alert: RollcallDiskFull
-        expr: max by (job) (max_over_time(rollcall_store_disk_full[2m])) == 1
-        for: 5m
+      # Only the leader has the series, so the ranges bridge an election.
+      - alert: RollcallOutOfSpace
+        expr: max by (job) (max_over_time(rollcall_space_shortage{refuses!="nothing"}[2m]))
+        for: 3m
         labels: {severity: critical}
         annotations:
-          summary: >-
-            A disk of {{ $labels.job }} has less than 5 % free:
-            {{- range printf "rollcall_store_disk_full{job=%q} == 1" $labels.job | query | sortByLabel "instance" }} {{ .Labels.instance }}{{ end }}
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalldiskfull
+          summary: "{{ $labels.job }} refuses writes for lack of space; rollcall doctor names the cause."
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalloutofspace
 
-      - alert: RollcallStateNearCapacity
-        expr: count by (job) (last_over_time(rollcall_store_state_bytes[5m]) > 0.8 * last_over_time(rollcall_store_state_capacity_bytes[5m]))
+      - alert: RollcallLowOnSpace
+        expr: max by (job) (max_over_time(rollcall_space_shortage[2m]))
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: >-
-            A disk of {{ $labels.job }} has little space for more mail:
-            {{- range printf "rollcall_store_state_bytes{job=%q} > 0.8 * rollcall_store_state_capacity_bytes" $labels.job | query | sortByLabel "instance" }} {{ .Labels.instance }}{{ end }}
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallstatenearcapacity
+          summary: "{{ $labels.job }} is low on space; rollcall doctor names the cause."
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalllowonspace
 
       - alert: RollcallDiskSlow
         expr: max by (job) (avg_over_time(rollcall_store_disk_slow[5m])) > 0.5
@@ -271,14 +268,6 @@ groups:
         annotations:
           summary: "{{ $labels.job }} keeps refusing requests with {{ $labels.cause }}."
           runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallrequestsrefused
-
-      - alert: RollcallMailNearlyFull
-        expr: max by (job) (last_over_time(rollcall_mail_bytes[5m]) / (last_over_time(rollcall_mail_limit_bytes[5m]) > 0)) > 0.8
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "Mail takes {{ $value | humanizePercentage }} of its capacity in {{ $labels.job }}."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallmailnearlyfull
 
       - alert: RollcallNewDeadLetters
         expr: last_over_time(job:rollcall_dead_letters:max[5m]) - min_over_time(job:rollcall_dead_letters:max[1h]) > 0

@@ -152,6 +152,10 @@ func (in *Incident) Reason() string {
 	if in.hasOwnWords() && in.Finding.Mail != nil {
 		return in.describeMail()
 	}
+	if in.hasOwnWords() && in.Finding.Source == wire.SourceSpace {
+		_, reason, _ := strings.Cut(in.Finding.Text, ": ")
+		return reason
+	}
 	if in.hasOwnWords() {
 		return strings.TrimPrefix(in.describeTrouble(), isUnreachable)
 	}

@@ -41,6 +41,7 @@ func (n *Node) LocalCluster() (wire.Cluster, error) {
 		Term:       n.store.Term(),
 		RulesLevel: n.store.Rules(),
 		Nodes:      []wire.Node{},
+		Shortages:  n.Shortages(),
 	}
 	n.store.View(func(r *registry.Replica, mono time.Duration) {
 		c.Revision, c.Protection = r.Revision(), toWireProtection(r.Holds(r.ClusterNow(mono)))
@@ -76,6 +77,17 @@ func (n *Node) findUnsafeNodes() map[string]incident.Finding {
 		found[id] = incident.Finding{Warning: true, Text: wire.RiskOfBootstrapsAlone + ": " + wire.CureBootstrapsAlone(id)}
 	}
 	return found
+}
+
+// Shortages returns what the cluster lacks, the worst first. A follower learns of other nodes some seconds late.
+func (n *Node) Shortages() []wire.Shortage { return n.space.Shortages() }
+
+// leaderShortages is Shortages on the serving leader, and nil on other nodes.
+func (n *Node) leaderShortages() []wire.Shortage {
+	if n.terms.Serving() == 0 {
+		return nil
+	}
+	return n.Shortages()
 }
 
 // AnyDiskFull reports whether the disk of some node is nearly full.

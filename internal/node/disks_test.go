@@ -215,7 +215,7 @@ func TestStoppedVoterDoesNotCountAsFull(t *testing.T) {
 func TestVerdictOfEveryNodeNamesAFullDiskToOperators(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		s := c.startSecuredNodes(3)
-		s.mustAdmin("PUT /v1/leases/web-1", `{"service":"web","ttl_ms":3600000}`, nil)
+		s.mustAdmin("PUT /v1/leases/web-1?ns=team", `{"service":"web","ttl_ms":3600000}`, nil)
 		reader := s.createToken(wire.NewToken{Role: wire.RoleReader}).Token
 
 		tight := c.anyFollower()
@@ -225,10 +225,11 @@ func TestVerdictOfEveryNodeNamesAFullDiskToOperators(t *testing.T) {
 
 			for _, r := range c.nodes {
 				for token, well := range map[string]bool{s.adminToken: !full, reader: true} {
-					for _, request := range []string{"GET /v1/things", "GET /v1/overview?things=true"} {
+					// Only the default namespace has the incident.
+					for _, request := range []string{"GET /v1/things?ns=team", "GET /v1/overview?ns=team&things=true"} {
 						var got struct{ Verdict wire.Verdict }
 						s.newClient(r.host, viaNetHTTP).send(token, request, "").decodeInto(c.t, &got)
-						if v := got.Verdict; (v.Headline == "All is well") != well || (v.Details == "the cluster is short of disk space") == well {
+						if v := got.Verdict; (v.Headline == "All is well") != well || (v.Details == "the cluster is low on space") == well {
 							c.t.Errorf("%s of %s, by a reader: %v, with a full disk: %v: %+v", request, r.name, token == reader, full, v)
 						}
 					}

@@ -305,8 +305,8 @@ function nodeAdvice(node, contactIsKnown) {
   } else if (contactIsKnown && !isHeard(node)) {
     advice.push([`Neither Raft nor gossip hears ${node.id}.`, 'Start it again, and it catches up by itself.']);
   }
-  if (node.blocks_mail) advice.push([`Messages are refused: the disk of ${node.id} is too small for more.`, 'Acknowledge pending messages, or enlarge the disk.']);
-  if (node.disk_full) advice.push([`The disk of ${node.id} is almost full.`, 'Less than 5 % is free. Free some space on it.']);
+  if (node.blocks_mail) advice.push([`Messages are refused: ${node.id} has no space for more.`, 'The incident about space, or rollcall doctor, names the cause and the cure.']);
+  if (node.disk_full) advice.push([`The disk of ${node.id} is almost full.`, 'Free some space on it.']);
   if (node.disk_slow) advice.push([`The disk of ${node.id} is slow.`, 'Writes take more than 200 ms. Check what else uses it.']);
   return advice;
 }

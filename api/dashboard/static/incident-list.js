@@ -142,5 +142,6 @@ const PAGELESS = ['receiver', 'space', 'bootstrap', 'client', 'namespace'];
 /** @param {ThingRef} thing */
 export function kindAndLink(thing) {
   if (thing.kind === 'mail') return `Mail for ${thing.name}`;
+  if (thing.kind === 'space') return 'The cluster';
   return html`${capitalize(thing.kind)} ${PAGELESS.includes(thing.kind) ? thing.name : thingLink(thing)}`;
 }

@@ -124,7 +124,7 @@ func TestPauseEndsTroubleBeforeTheLeaderHasEvaluatedIt(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 
-	verdict := w.snapshot().Verdict([]string{wire.DefaultNS}, wire.Voters{}, false, anybody{})
+	verdict := w.snapshot().Verdict([]string{wire.DefaultNS}, Cluster{}, anybody{})
 	if got, want := verdict.Headline, "No incident is open"; got != want {
 		t.Errorf("got the headline %q, want %q", got, want)
 	}

@@ -12,13 +12,23 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
+// Cluster is what a node knows of its cluster without the incidents, which only the default namespace has.
+type Cluster struct {
+	Voters     wire.Voters
+	Refusal    *wire.Shortage // why writes are refused, or nil
+	LowOnSpace bool
+}
+
 // Verdict says in one sentence how some namespaces are. It is the headline of rollcall status, of the dashboard and of
 // the browser's tab.
-func (s *Snapshot) Verdict(namespaces []string, voters wire.Voters, diskFull bool, who Caller) *wire.Verdict {
+func (s *Snapshot) Verdict(namespaces []string, cluster Cluster, who Caller) *wire.Verdict {
 	open := slices.DeleteFunc(slices.Clone(s.Services.Incidents().Open), func(in *incident.Incident) bool {
 		_, covered := slices.BinarySearch(namespaces, in.NS)
 		return !covered || s.isCalledOff(in)
 	})
+	if cluster.Refusal != nil {
+		return verdictOfRefusal(cluster.Refusal, open)
+	}
 	if len(open) > 0 && !open[0].Silenced { // the silenced ones come last
 		return verdictOfIncidents(slices.DeleteFunc(open, func(in *incident.Incident) bool { return in.Silenced }), who)
 	}
@@ -35,15 +45,15 @@ func (s *Snapshot) Verdict(namespaces []string, voters wire.Voters, diskFull boo
 		t := noted[0]
 		v.Level, v.NS, v.Name = wire.SeverityWarning, t.NS, t.Name
 		v.Headline = capitalize(t.Kind + " " + t.Name + " " + thing.Predicate(t.State))
-	case voters.Missing > 0: // it concerns every namespace, but only the default one gets an incident
-		v.Headline = "The cluster lacks " + words.Count(voters.Missing, "voter")
-		if !slices.ContainsFunc(open, func(in *incident.Incident) bool { return in.Subject.Kind == wire.SubjectNode }) {
+	case cluster.Voters.Missing > 0: // it concerns every namespace, but only the default one gets an incident
+		v.Headline = "The cluster lacks " + words.Count(cluster.Voters.Missing, "voter")
+		if !slices.ContainsFunc(open, func(in *incident.Incident) bool { return in.Thing().Kind == thing.Node }) {
 			v.Level = wire.SeverityWarning
 		}
 	case held > 0: // people and devices have no incidents
 		v.Details = countIn(held, "silent lease", thing.Held)
-	case diskFull:
-		v.Details = "the cluster is short of disk space"
+	case cluster.LowOnSpace:
+		v.Details = "the cluster is low on space"
 	case worst != "":
 		v.Details = worst
 	case len(open) == 0 && len(kinds) > 0 && notices == "":
@@ -59,6 +69,17 @@ func (s *Snapshot) Verdict(namespaces []string, voters wire.Voters, diskFull boo
 // isCalledOff reports whether the job of an incident is paused or retired. The incident may not know that yet.
 func (s *Snapshot) isCalledOff(in *incident.Incident) bool {
 	return in.Subject.Kind == wire.SubjectJob && s.namespace(in.NS).calledOff[in.ID]
+}
+
+// verdictOfRefusal says that the cluster is out of space, even if no incident does, or a silence covers it.
+func verdictOfRefusal(refusal *wire.Shortage, open []*incident.Incident) *wire.Verdict {
+	v := &wire.Verdict{Level: wire.SeverityCritical, Headline: capitalize(incident.SpaceHeadline(*refusal)), Shortage: refusal}
+
+	others := slices.DeleteFunc(open, func(in *incident.Incident) bool { return in.Silenced || in.Finding.Source == wire.SourceSpace })
+	if len(others) > 0 {
+		v.Details = words.Count(len(others), "more incident")
+	}
+	return v
 }
 
 // verdictOfIncidents names the gravest incident, and counts the others. The incident of a dead machine stands for the
@@ -86,6 +107,9 @@ func verdictOfIncidents(open []*incident.Incident, who Caller) *wire.Verdict {
 	shown, ref := Visible(gravest, who), gravest.Thing()
 	predicate, _, _ := strings.Cut(strings.TrimPrefix(shown.Summary(), shown.Title()), ": ")
 	v := &wire.Verdict{Level: wire.SeverityWarning, Headline: capitalize(shown.Title() + predicate), NS: gravest.NS, Name: ref.Name}
+	if ref.Kind == thing.Space { // it belongs to no namespace
+		v.NS, v.Name = "", ""
+	}
 	if gravest.IsGrave() && !thing.IsBack(ref.State) {
 		v.Level = wire.SeverityCritical
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 func (w *world) verdict(voters wire.Voters, namespaces ...string) string {
-	v := w.snapshot().Verdict(namespaces, voters, false, anybody{})
+	v := w.snapshot().Verdict(namespaces, Cluster{Voters: voters}, anybody{})
 	return strings.TrimSuffix(v.Level+": "+v.Headline+"; "+v.Details, "; ")
 }
 

@@ -20,6 +20,8 @@ type Peers interface {
 	AnyDiskFull() bool
 	// WaitsForDisk reports whether this node is the sole voter and its disk hangs.
 	WaitsForDisk() bool
+	// Shortages returns what the cluster lacks, the worst first. It does not wait for other nodes.
+	Shortages() []wire.Shortage
 }
 
 // Admin serves the routes for operators: the cluster, backups and tokens.

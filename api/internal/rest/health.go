@@ -101,8 +101,15 @@ func (h *Health) verdict(r *exchange.Request, things *inventory.Snapshot, namesp
 		return &wire.Verdict{Level: wire.SeverityCritical, Headline: "The disk of the only voter does not respond", Details: "writes are refused, and no lease expires"}
 	}
 
-	diskFull := h.Peers != nil && r.Caller.ReadsCluster() && h.Peers.AnyDiskFull()
-	return things.Verdict(namespaces, voters, diskFull, r.Caller)
+	cluster := inventory.Cluster{Voters: voters}
+	if h.Peers != nil {
+		shortages := h.Peers.Shortages()
+		if len(shortages) > 0 && shortages[0].Refuses != "" { // every caller would get it as a refusal
+			cluster.Refusal = &shortages[0]
+		}
+		cluster.LowOnSpace = r.Caller.ReadsCluster() && (len(shortages) > 0 || h.Peers.AnyDiskFull())
+	}
+	return things.Verdict(namespaces, cluster, r.Caller)
 }
 
 // GetAvailability lists the outages of a service.

@@ -97,11 +97,8 @@ func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
 		if n.LostVoterData {
 			fmt.Fprintf(w, "\n%s: it was a voter, and has returned without its data\n", render.Printable(n.ID))
 		}
-		if n.DiskFull {
-			fmt.Fprintf(w, "\n%s: less than 5 %% of its disk is free\n", render.Printable(n.ID))
-		}
-		if n.BlocksMail {
-			fmt.Fprintf(w, "\n%s: its disk is too small for more mail, so messages are refused\n", render.Printable(n.ID))
+		if n.DiskFull && !slices.ContainsFunc(c.Shortages, func(s wire.Shortage) bool { return s.IsDiskOf(n.ID) }) {
+			fmt.Fprintf(w, "\n%s: its disk is nearly full\n", render.Printable(n.ID))
 		}
 		if n.DiskSlow {
 			fmt.Fprintf(w, "\n%s: its disk is slow, writes take more than 200 ms\n", render.Printable(n.ID))
@@ -109,6 +106,9 @@ func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
 	}
 	for _, id := range c.UnsafeNodes() {
 		fmt.Fprintf(w, "\n%s\n%s\n", render.Printable(ExplainUnsafeNode(c, id)), render.Printable(wire.CureBootstrapsAlone(id)))
+	}
+	for _, s := range c.Shortages {
+		fmt.Fprintf(w, "\n%s\n", render.Printable(s.String()))
 	}
 	if c.RulesBlocked != nil {
 		problem, advice := ExplainBlockedRules(c)

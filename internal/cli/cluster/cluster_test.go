@@ -54,6 +54,7 @@ func TestClusterTable(t *testing.T) {
 			{ID: "n2", HTTPAddr: "n2:7700", RaftAddr: "n2:7701", Role: "voter", Gossip: "dead", Applied: 4700, LastContactMS: 65_000, Version: "v1", DiskFull: true},
 			{ID: "e1", HTTPAddr: "e1:7700", RaftAddr: "e1:7701", Role: "edge", Gossip: "alive", LastContactMS: wire.Unknown, DiskSlow: true},
 		},
+		Shortages: []wire.Shortage{{Node: "n1", Resource: wire.ResourceMemory, SizeBytes: 1 << 30, TakenBy: wire.TakenByLeases, TakenBytes: 1 << 29}},
 	}
 	clitest.CheckText(t, func(w io.Writer) error { return printCluster(w, cluster, true) }, `
 cluster c1, leader n1, term 3, revision 4711
@@ -63,9 +64,11 @@ n1    leader  alive   n1:7700  n1:7701  4800     0s ago        v1
 n2    voter   dead    n2:7700  n2:7701  4700     1m5s ago      v1
 e1    edge    alive   e1:7700  e1:7701  0        unknown       -
 
-n2: less than 5 % of its disk is free
+n2: its disk is nearly full
 
 e1: its disk is slow, writes take more than 200 ms
+
+the memory of n1 (1.0 GiB) is running out of space, and the largest part is leases (512 MiB): end unused leases, or give the node more memory
 `)
 }
 

@@ -60,7 +60,6 @@ func (e *examination) findings() []finding {
 		out = append(out, e.checkTemplates(c)...)
 		out = append(out, e.checkSettings(c)...)
 	}
-	out = append(out, e.checkMailLimit()...)
 	out = append(out, e.checkAgents()...)
 	out = append(out, e.checkClocks())
 	return e.putCauseFirst(append(out, e.checkSecurity()...))
@@ -236,34 +235,16 @@ func (e *examination) checkQuorum(c *wire.Cluster) finding {
 	}
 }
 
-// checkDisks names the nodes whose disks are nearly full or slow.
+// checkDisks reports what lacks space, and the disks that are slow.
 func (e *examination) checkDisks(c *wire.Cluster) []finding {
-	var full, slow []string
-	voters, fullVoters := 0, 0
-	for i := range c.Nodes {
-		n := &c.Nodes[i]
-		if n.DiskFull {
-			full = append(full, n.ID)
-		}
+	var slow []string
+	for _, n := range c.Nodes {
 		if n.DiskSlow {
 			slow = append(slow, n.ID)
 		}
-		if isVoter(n) {
-			voters++
-			if n.DiskFull {
-				fullVoters++
-			}
-		}
 	}
-	out := checkMailSpace(c)
-	found := "less than 5 % of the disk is free on " + strings.Join(full, ", ")
-	switch {
-	case len(full) == 0:
-	case voters-fullVoters <= voters/2:
-		out = append(out, finding{verdictFail, "disk", found + ": grants and messages are refused", "free some space there"})
-	default:
-		out = append(out, finding{verdictWarn, "disk", found, "free some space there: a voter with a full disk stops, and if most voters lack space, grants and messages are refused"})
-	}
+
+	out := checkShortages(c)
 	if len(slow) > 0 {
 		out = append(out, finding{
 			verdictWarn, "disk", "writes to the disk take more than 200 ms on " + strings.Join(slow, ", "),

@@ -224,10 +224,9 @@ type endpointReport struct {
 	foreignNodes uint64        // nodes of another cluster that it sees
 	reloadFailed bool
 	cpu          cpuStatus
-	mailShare    float64            // of --mail-bytes
 	receivers    *float64           // their hash; nil if the node did not say
 	templates    map[string]float64 // the hashes of template files, by receiver
-	slowMetrics  bool               // the seven fields above are unknown, because the scrape timed out
+	slowMetrics  bool               // the six fields above are unknown, because the scrape timed out
 
 	access    *wire.Access          // nil if the node did not say
 	unsecured wire.UnsecuredClients // of a node that does not require tokens yet, or has several secrets

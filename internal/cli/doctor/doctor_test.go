@@ -171,11 +171,19 @@ func TestDoctorFindsProblems(t *testing.T) {
 		},
 		"a full disk": {
 			func(e *examination) { e.reports[0].cluster.Nodes[1].DiskFull = true },
-			verdictWarn, "less than 5 % of the disk is free on n2", exit.Done,
+			verdictWarn, "the disk is nearly full on n2", exit.Done,
 		},
-		"a disk that is too small for the mail": {
-			func(e *examination) { e.reports[0].cluster.Nodes[1].BlocksMail = true },
-			verdictFail, "messages are refused, because the state has reached the capacity of the disk on n2", exit.Failed,
+		"a shortage that refuses nothing": {
+			func(e *examination) {
+				e.reports[0].cluster.Shortages = []wire.Shortage{{Node: "n2", Resource: wire.ResourceMemory}}
+			},
+			verdictWarn, "the memory of n2 (0 B) is running out of space", exit.Done,
+		},
+		"a shortage that refuses mail": {
+			func(e *examination) {
+				e.reports[0].cluster.Shortages = []wire.Shortage{{Resource: wire.ResourceMailBytes, Refuses: wire.RefusesMail}}
+			},
+			verdictFail, "messages are refused, because the limit --mail-bytes", exit.Failed,
 		},
 		"a slow disk": {
 			func(e *examination) { e.reports[0].cluster.Nodes[2].DiskSlow = true },
@@ -183,7 +191,11 @@ func TestDoctorFindsProblems(t *testing.T) {
 		},
 		"full disks of most voters": {func(e *examination) {
 			e.reports[0].cluster.Nodes[0].DiskFull, e.reports[0].cluster.Nodes[1].DiskFull = true, true
-		}, verdictFail, "free on n1, n2: grants and messages are refused", exit.Failed},
+			e.reports[0].cluster.Shortages = []wire.Shortage{
+				{Node: "n1", Resource: wire.ResourceDisk, Refuses: wire.RefusesGrants},
+				{Node: "n2", Resource: wire.ResourceDisk, Refuses: wire.RefusesGrants},
+			}
+		}, verdictFail, "free on n1, n2: registrations and messages are refused", exit.Failed},
 		"versions differ": {
 			func(e *examination) { e.reports[0].cluster.Nodes[2].Version = "v2" },
 			verdictWarn, "v1 on n1, n2; v2 on n3", exit.Done,

@@ -59,7 +59,6 @@ func (v *endpointReport) queryMetrics(ctx context.Context, r *command.Client) {
 	}
 	v.backups = readBackupStatus(m)
 	v.cpu = readCPUStatus(m)
-	v.mailShare = readMailShare(m)
 	v.foreignNodes = uint64(max(0, m.gauge(metricForeignNodes)))
 	if m[metricReceiversHash] != nil {
 		v.receivers = new(m.gauge(metricReceiversHash))

@@ -85,7 +85,9 @@ func (c *statusCommand) headline(s *summary) []string {
 	switch {
 	case !s.Cluster.Quorum:
 		return []string{"No quorum, so what follows may be out of date: " + s.Cluster.staleness() + "."}
-	case s.Cluster.Voters.Missing > 0 && v.Name == "", s.isClusterCritical():
+	case v.Shortage != nil:
+		return append([]string{v.Headline + prefixed("; ", v.Details) + "."}, c.explainRefusal(s)...)
+	case v.Name == "" && (s.Cluster.Voters.Missing > 0 || v.Level == wire.SeverityWarning), s.isClusterCritical():
 		place = "" // it is about the cluster
 	case sum(s.Kinds).Total == 0 && v.Details == "":
 		return []string{
@@ -98,6 +100,14 @@ func (c *statusCommand) headline(s *summary) []string {
 		v.Headline = strings.Replace(v.Headline, v.Name, clip(v.Name, c.limit(maxNameWidth)), 1)
 	}
 	return []string{v.Headline + place + prefixed("; ", v.Details) + "."}
+}
+
+// explainRefusal returns the lines that say why writes are refused, unless the table of troubles does.
+func (c *statusCommand) explainRefusal(s *summary) []string {
+	if slices.ContainsFunc(s.Trouble, func(t wire.Thing) bool { return t.Kind == thing.Space && t.State == thing.Full }) {
+		return nil
+	}
+	return wrap("  "+printable(s.Verdict.Shortage.String()), c.limit(c.width), len("  "))
 }
 
 // kindRows returns a row for each everyday kind, and one for all others.

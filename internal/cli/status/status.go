@@ -42,8 +42,9 @@ func newStatusCmd() *cobra.Command {
 With KIND, list the machines, services, instances, jobs, locks, devices, rooms or people.
 With NAME, describe each thing of that name. With both, describe one thing, even if it is called "jobs".
 
-Exit codes: 0 nothing is in trouble, or all trouble is silenced; 1 something is in trouble, a voter is missing, or the
-command has failed; 2 usage error; 3 nothing has that name; 4 no quorum, so the output may be out of date.
+Exit codes: 0 nothing is in trouble, or all trouble is silenced; 1 something is in trouble, a voter is missing, the
+cluster is out of space, or the command has failed; 2 usage error; 3 nothing has that name; 4 no quorum, so the output
+may be out of date.
 A stopped service is not in trouble. To test for a healthy instance, use rollcall alive SERVICE --state alive.`,
 		Example: "  rollcall status\n  rollcall status -A -o json\n  rollcall status services --state down,degraded\n" +
 			"  rollcall status payments\n  rollcall status lock orders/1042",

@@ -260,13 +260,13 @@ func TestNoticesDisplaceNoTrouble(t *testing.T) {
 
 func TestFooterNamesAFullDisk(t *testing.T) {
 	n := &fakeNode{
-		verdict: &wire.Verdict{Headline: "No incident is open", Details: "the cluster is short of disk space"},
+		verdict: &wire.Verdict{Headline: "No incident is open", Details: "the cluster is low on space"},
 		others:  map[string]any{wire.PathCluster: wire.Cluster{Nodes: []wire.Node{{ID: "n1"}, {ID: "e1", DiskFull: true}}}},
 	}
 	n.start(t)
 
 	out, _ := rollcall.Run(t, exit.Done, "status")
-	wantAll(t, out, "the cluster is short of disk space.", "disk nearly full on e1; see rollcall doctor")
+	wantAll(t, out, "the cluster is low on space.", "disk nearly full on e1; see rollcall doctor")
 }
 
 func TestOnlyATerminalIsToldWhichInstancesTheFooterCounts(t *testing.T) {
