@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/thing"
 )
 
 // spaceSubject is the name of the one subject that all shortages share, because
@@ -19,7 +18,8 @@ func SpaceFindings(shortages []wire.Shortage) map[string]Finding {
 	}
 
 	worst := shortages[0]
-	text := spacePredicate(worst) + ": " + worst.String()
+	f := Finding{Source: wire.SourceSpace, Warning: worst.Refuses == "", Topic: worst.Refuses}
+	f.Text = "is " + f.SpaceState() + ": " + worst.String()
 
 	var others []string
 	for _, s := range shortages[1:] {
@@ -27,24 +27,18 @@ func SpaceFindings(shortages []wire.Shortage) map[string]Finding {
 	}
 	if len(others) > 0 {
 		slices.Sort(others)
-		text += ". Also short: " + strings.Join(others, ", ")
+		f.Text += ". Also short: " + strings.Join(others, ", ")
 	}
 
-	return map[string]Finding{
-		spaceSubject: {Source: wire.SourceSpace, Text: text, Warning: worst.Refuses == "", Topic: worst.Refuses},
-	}
+	return map[string]Finding{spaceSubject: f}
 }
 
-// SpaceHeadline returns the words with which the summary of a shortage's incident begins.
-func SpaceHeadline(s wire.Shortage) string {
-	return thing.Title(thing.Space, spaceSubject) + " " + spacePredicate(s)
-}
-
-func spacePredicate(s wire.Shortage) string {
-	if s.Refuses == "" {
-		return "is low on space"
+// SpaceState returns the state of the cluster by a finding of wire.SourceSpace.
+func (f *Finding) SpaceState() string {
+	if f.Warning {
+		return "low on space"
 	}
-	return "is out of space"
+	return "out of space"
 }
 
 // Gravity orders the findings about one subject of the cluster. A higher number is worse.

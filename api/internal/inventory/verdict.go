@@ -73,7 +73,7 @@ func (s *Snapshot) isCalledOff(in *incident.Incident) bool {
 
 // verdictOfRefusal says that the cluster is out of space, even if no incident does, or a silence covers it.
 func verdictOfRefusal(refusal *wire.Shortage, open []*incident.Incident) *wire.Verdict {
-	v := &wire.Verdict{Level: wire.SeverityCritical, Headline: capitalize(incident.SpaceHeadline(*refusal)), Shortage: refusal}
+	v := &wire.Verdict{Level: wire.SeverityCritical, Headline: "The cluster is out of space", Shortage: refusal}
 
 	others := slices.DeleteFunc(open, func(in *incident.Incident) bool { return in.Silenced || in.Finding.Source == wire.SourceSpace })
 	if len(others) > 0 {

@@ -40,7 +40,7 @@ func (s *Service) SendMessage(ctx context.Context, who access.Caller, ns, to str
 	c.Sender = who.Sender(c.Body.From)
 	result, err := s.Commit(ctx, &c)
 	if err == nil {
-		err = cmp.Or(s.overMailQuota(ns, &result), problem.OfResult(&result, ns, to, 0))
+		err = cmp.Or(s.overMailQuota(ns, &result), s.overMailBytes(&c.Body, &result), problem.OfResult(&result, ns, to, 0))
 	}
 	if err != nil {
 		return wire.Sent{}, err
@@ -101,7 +101,19 @@ func (s *Service) refusedDelivery(c *registry.Deliver, result *registry.Result) 
 	}
 	var limit uint64
 	s.Node.View(func(r *registry.Replica, _ time.Duration) { limit = r.OwnerMailLimit() })
-	return cmp.Or(s.overMailQuota(c.NS, result), problem.OfDelivery(result, c, limit))
+	return cmp.Or(s.overMailQuota(c.NS, result), s.overMailBytes(&c.Body, result), problem.OfDelivery(result, c, limit))
+}
+
+// overMailBytes returns the problem for a send that the cluster's mail-bytes has refused, or nil. A full
+// mailbox has the same code.
+func (s *Service) overMailBytes(body *registry.Body, result *registry.Result) error {
+	if result.Code != registry.MailboxFull {
+		return nil
+	}
+
+	var totals registry.MailTotals
+	s.Node.View(func(r *registry.Replica, _ time.Duration) { totals = r.MailTotals() })
+	return problem.OverMailBytes(totals, len(body.Data))
 }
 
 // overMailQuota returns the problem for a send that was refused with OverQuota, or nil.

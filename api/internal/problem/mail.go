@@ -44,6 +44,20 @@ func OverMailQuota(ns string) error {
 		"the mail quota of namespace %q is full: retry later, acknowledge or delete mail (see rollcall mail usage), or raise --namespace-mail-bytes", ns))
 }
 
+// OverMailBytes returns the refusal of a body that does not fit into the cluster's mail-bytes, or nil if it fits.
+func OverMailBytes(totals registry.MailTotals, size int) error {
+	const overhead = 512 // of a message and a new mailbox
+	if totals.Bytes+uint64(size)+overhead <= totals.LimitBytes {
+		return nil
+	}
+
+	shortage := wire.Shortage{
+		Resource: wire.ResourceMailBytes, Refuses: wire.RefusesMail, SizeBytes: totals.LimitBytes,
+		TakenBy: wire.TakenByMail, TakenBytes: totals.Bytes,
+	}
+	return wire.NewProblem(wire.CodeMailboxFull, shortage.String())
+}
+
 func overOwnerMail(c *registry.Deliver, format string, args ...any) error {
 	return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf("owner %s in namespace %q ", Quote(c.Body.From), c.NS)+fmt.Sprintf(format, args...))
 }

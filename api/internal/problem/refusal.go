@@ -61,7 +61,7 @@ func (r *Refusal) Err() error {
 		return NoMessage(r.NS, r.ID)
 	case registry.MailboxFull:
 		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf(
-			"the mailbox of %q in namespace %q, or this cluster's mail storage, is full (--mailbox-messages, --mailbox-bytes, --mail-bytes): "+
+			"the mailbox of %q in namespace %q is full (--mailbox-messages, --mailbox-bytes): "+
 				"retry when its reader has caught up. Dead letters count too: see rollcall mailbox dead", r.ID, r.NS))
 	case registry.OverQuota:
 		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(

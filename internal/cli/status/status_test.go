@@ -269,6 +269,15 @@ func TestFooterNamesAFullDisk(t *testing.T) {
 	wantAll(t, out, "the cluster is low on space.", "disk nearly full on e1; see rollcall doctor")
 }
 
+func TestRefusedWritesFailWithoutAnIncident(t *testing.T) {
+	shortage := &wire.Shortage{Node: "n1", Resource: wire.ResourceDisk, Refuses: wire.RefusesGrants, TakenBy: wire.TakenByOtherFiles}
+	n := &fakeNode{verdict: &wire.Verdict{Level: "critical", Headline: "The cluster is out of space", Shortage: shortage}}
+	n.start(t)
+
+	out, _ := rollcall.Run(t, exit.Failed, "status")
+	wantAll(t, out, "The cluster is out of space.\n", "the disk of n1", "enlarge the disk")
+}
+
 func TestOnlyATerminalIsToldWhichInstancesTheFooterCounts(t *testing.T) {
 	kinds := []wire.KindCount{{Kind: thing.Instance, Total: 2, States: []wire.StateCount{{State: thing.Up, Count: 2}}}}
 	for height, want := range map[int]string{0: "2: 2 up", 23: "2 without a service: 2 up"} {

@@ -237,6 +237,8 @@ func label(kind string, n int) string {
 		return noun + " of "
 	case thing.Mail:
 		return noun + " for "
+	case thing.Space:
+		return "the "
 	case thing.Client:
 		return "lock " + noun + " on "
 	}

@@ -30,6 +30,8 @@ func describeTrouble(in *incident.Incident) string {
 		return in.Finding.Mail.Predicate()
 	case !in.IsOpen():
 		return describePast(in)
+	case in.Finding.Source == wire.SourceSpace:
+		return "is " + in.Finding.SpaceState()
 	case state == thing.Full:
 		return "is full of incidents"
 	case state == thing.Recovering && in.MayBeBlocked():
@@ -47,6 +49,8 @@ func describePast(in *incident.Incident) string {
 	hadMinimum := in.Cause == wire.IncidentMissing || in.IsOutage && in.Declared
 
 	switch {
+	case in.Finding.Source == wire.SourceSpace:
+		return "was " + in.Finding.SpaceState()
 	case in.IsStopped():
 		return "was " + thing.Down
 	case service && hadMinimum:
