@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/disk"
+	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
@@ -391,13 +392,14 @@ func checkSpace(dir string) finding {
 	if err != nil || total == 0 {
 		return finding{verdictWarn, "disk", fmt.Sprintf("the free space of %s is not known: %v", dir, err), ""}
 	}
-	share := 100 * float64(free) / float64(total)
-	found := fmt.Sprintf("%.0f %% (%d MiB) of the disk of %s is free", share, free>>20, dir)
+
+	// A running node also counts the space for a copy of its state, and reports that as a shortage.
+	found := fmt.Sprintf("%s of %s are free on the disk of %s", words.Size(free), words.Size(total), dir)
 	switch {
-	case share < 5:
-		return finding{verdictFail, "disk", found + ": with less than 5 % a node does not lead if another one can", "free some space"}
-	case share < 15:
-		return finding{verdictWarn, "disk", found, "free some space: with less than 5 % a node does not lead if another one can, and if most voters have less, grants are refused"}
+	case free < min(total/20, 64<<20):
+		return finding{verdictFail, "disk", found + ", which is too little for a node", "free some space"}
+	case free < min(total/10, 2<<30):
+		return finding{verdictWarn, "disk", found, "free some space: if most voters lack it, grants are refused"}
 	default:
 		return finding{verdictOK, "disk", found, ""}
 	}

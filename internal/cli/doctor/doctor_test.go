@@ -195,7 +195,7 @@ func TestDoctorFindsProblems(t *testing.T) {
 				{Node: "n1", Resource: wire.ResourceDisk, Refuses: wire.RefusesGrants},
 				{Node: "n2", Resource: wire.ResourceDisk, Refuses: wire.RefusesGrants},
 			}
-		}, verdictFail, "free on n1, n2: registrations and messages are refused", exit.Failed},
+		}, verdictFail, "registrations and messages are refused, because the disk of n2", exit.Failed},
 		"versions differ": {
 			func(e *examination) { e.reports[0].cluster.Nodes[2].Version = "v2" },
 			verdictWarn, "v1 on n1, n2; v2 on n3", exit.Done,

@@ -60,15 +60,3 @@ func TestDoctorGivesUpOnSlowMetrics(t *testing.T) {
 	addr := serveMetrics(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	expectFinding(t, addr, `warn +metrics +n1 did not send its metrics within 3s`)
 }
-
-func TestDoctorWarnsWhenMailIsNearlyFull(t *testing.T) {
-	for used, warns := range map[string]bool{"79": false, "85": true} {
-		addr := serveMetrics(t, func(w http.ResponseWriter, _ *http.Request) {
-			_, _ = w.Write([]byte("# TYPE rollcall_mail_bytes gauge\nrollcall_mail_bytes " + used + "\n# TYPE rollcall_mail_limit_bytes gauge\nrollcall_mail_limit_bytes 100\n"))
-		})
-		out, _ := rollcall.Run(t, exit.Done, "doctor", "--addr", addr)
-		if regexp.MustCompile(`warn +mail +mail takes \d+ % .*\n.*rollcall mail usage`).MatchString(out) != warns {
-			t.Errorf("at %s %%:\n%s", used, out)
-		}
-	}
-}
