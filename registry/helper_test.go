@@ -130,6 +130,7 @@ func audit(s *State) error {
 	if err := auditOwnerLists(s); err != nil {
 		return err
 	}
+	mail.MoveAll(s.mail) // so that every test of mail also tests the moves
 	return mail.Audit(s.mail)
 }
 

@@ -29,6 +29,15 @@ func AuditRecords(s *Store, check func(m Message, hasReason bool) error) (err er
 	return err
 }
 
+// MoveAll gives every message another slot, as a shrinking slab may at the end of any entry.
+func MoveAll(s *Store) {
+	for _, b := range s.boxes {
+		if b != nil {
+			s.moveMessages(b, func(uint32) bool { return true })
+		}
+	}
+}
+
 // CountMailboxes returns the number of mailboxes, idle ones included.
 func CountMailboxes(s *Store) int { return len(s.names) }
 
@@ -129,12 +138,11 @@ func auditSharing(s *Store) error {
 	r := &s.mailroom
 	shares, waiting, copies := make(map[BodyKey]share), make(map[string]int), make(map[uint32]uint32)
 	bound := make(map[uint32]bool) // the mailbox has a copy that ends with its lease
-	var sources, receipts, behind int
+	var receipts, behind int
 	r.each(func(slot uint32, m *message) {
 		h := shares[r.contentKey(slot)]
 		switch {
 		case m.marks&copied != 0:
-			sources++
 			copies[m.box]++
 			isLost := r.isForService(slot) && m.offset <= r.boxes[m.box].heldUpTo // its owner's mailbox may be forgotten
 			bound[m.box] = bound[m.box] || !r.outlivesLease(slot) && !isLost
@@ -151,8 +159,8 @@ func auditSharing(s *Store) error {
 		h.refs++
 		shares[r.contentKey(slot)] = h
 	})
-	if !maps.Equal(shares, r.shares) || !maps.Equal(waiting, r.waiting) || sources != len(r.sources) || receipts != len(r.receipts) {
-		return fmt.Errorf("shares %v, waiting %v, %d copies, %d originals; counted %+v", shares, waiting, sources, receipts, r.sharing)
+	if !maps.Equal(shares, r.shares) || !maps.Equal(waiting, r.waiting) || receipts != len(r.receipts) {
+		return fmt.Errorf("shares %v, waiting %v, %d originals; counted %+v", shares, waiting, receipts, r.sharing)
 	}
 	for _, b := range r.boxes {
 		if b == nil {

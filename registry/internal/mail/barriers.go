@@ -95,7 +95,7 @@ func (r *mailroom) knowsLast(b *mailbox, q sequence) bool {
 // copy, its original expires at the end of the entry, because the caller may be iterating over originals.
 func (s *Store) noteFailure(slot uint32) {
 	if marks := s.at(slot).marks; marks&copied != 0 && marks&(strict|retained) != 0 {
-		s.entry.failed = append(s.entry.failed, s.sources[slot])
+		s.entry.failed = append(s.entry.failed, s.sources.get(slot))
 	}
 }
 

@@ -65,7 +65,7 @@ func (s *Store) Cancel(ns, owner string, id MessageID) Result {
 			continue
 		}
 		// The same id may also have been sent to the device itself, or to one of its rooms.
-		if held, known := s.find(b, id); known && s.at(held).marks&copied != 0 && s.sources[held] == done.Message.Key {
+		if held, known := s.find(b, id); known && s.at(held).marks&copied != 0 && s.sources.get(held) == done.Message.Key {
 			s.dropMessage(held)
 			if done.Acked++; !b.behind {
 				s.topUp(b)

@@ -147,6 +147,7 @@ func (s *Store) EndEntry(uint64) {
 	s.expireFailedOriginals()
 	forgotten := s.forgetTombstones()
 	s.forgetMailboxes(expirySteps + forgotten)
+	s.shrink()
 	s.entry.sent, s.entry.ended, s.entry.scanned = 0, 0, 0
 }
 

@@ -8,7 +8,7 @@ import (
 // changes lists the changes of mailboxes and messages that the persisted state lacks.
 type changes struct {
 	mailboxes map[Identity]bool // mailboxes that changed; true: the persisted state has a record
-	messages  []uint32          // slots of messages that changed; a slot may be free or reused since
+	messages  []uint32          // slots of messages that changed; a slot may be free, reused or gone since
 	bodies    map[BodyKey][]byte
 	reasons   map[BodyKey][]byte // nil: the reason was deleted
 	gone      []lostRecord
@@ -122,7 +122,9 @@ func (s *Store) Flush(w *record.Writer) {
 		s.putMailbox(w, name, kept)
 	}
 	for _, slot := range m.messages {
-		s.putMessage(w, slot)
+		if int(slot) < s.slots() {
+			s.putMessage(w, slot)
+		}
 	}
 	for key, value := range m.reasons {
 		w.Put(record.KindReason, key[:], value)

@@ -14,9 +14,9 @@ import (
 // loading is what a load of mailboxes needs until all records are there.
 type loading struct {
 	numbers map[uint64]*loadedMailbox
-	bodies  tally          // the bodies in the persisted state
-	reasons tally          // the reasons in the persisted state
-	charges []loadedCharge // by slot
+	bodies  tally // the bodies in the persisted state
+	reasons tally // the reasons in the persisted state
+	senders loadedSenders
 }
 
 // loadedMailbox is a mailbox during a load. Its messages may come before its own record.
@@ -160,6 +160,7 @@ func (s *Store) settleMailbox(number uint64, l *loadedMailbox) error {
 			tombstones = append(tombstones, slot)
 		}
 	}
+	l.slots = nil // the lists of the mailbox replace it
 	s.settleTombstones(b, tombstones)
 	s.recordOccupied(b)
 	s.noteHome(b)

@@ -16,6 +16,7 @@ type mailroom struct {
 	messages
 	sharing
 	senders   senderTable
+	shrinker  shrinker
 	ids       slotset.Table // messages by mailbox and id
 	deadlines slotset.Heap  // pending messages and dead letters, by until
 	boxes     []*mailbox
@@ -55,6 +56,8 @@ func (r *mailroom) init() {
 	r.names, r.first = make(map[Identity]uint32), make(map[uint32]uint64)
 	r.failedAt = make(map[uint32]uint64)
 	r.used = make(map[string]uint64)
+	r.messages.init()
+	r.initShrinker()
 	r.gaps.init()
 	r.sharing.init()
 	r.senders.init(&r.messages)

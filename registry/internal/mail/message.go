@@ -57,61 +57,6 @@ const (
 	blocking // it has failed, and readers see no later message
 )
 
-// The slab grows by chunks of this size, so that messages are never copied.
-const (
-	chunkBits = 8
-	chunkSize = 1 << chunkBits
-)
-
-// messages is a slab. A slot is the place of a message in it, and is reused when its tombstone goes.
-type messages struct {
-	chunks []*[chunkSize]message
-	free   uint32 // first free slot + 1, 0 for none
-	live   int
-}
-
-func (s *messages) at(slot uint32) *message {
-	return &s.chunks[slot>>chunkBits][slot%chunkSize]
-}
-
-// takeSlot returns a free slot, whose message is zero.
-func (s *messages) takeSlot() uint32 {
-	if s.free == 0 {
-		s.grow()
-	}
-	slot := s.free - 1
-	s.free = s.at(slot).place
-	*s.at(slot) = message{}
-	s.live++
-	return slot
-}
-
-func (s *messages) releaseSlot(slot uint32) {
-	*s.at(slot) = message{place: s.free}
-	s.free = slot + 1
-	s.live--
-}
-
-func (s *messages) grow() {
-	base := uint32(len(s.chunks)) << chunkBits
-	s.chunks = append(s.chunks, new([chunkSize]message))
-	for i := uint32(chunkSize); i > 0; i-- {
-		s.at(base + i - 1).place = s.free
-		s.free = base + i
-	}
-}
-
-// each calls f with every message, tombstones too, by slot.
-func (s *messages) each(f func(slot uint32, m *message)) {
-	for c, chunk := range s.chunks {
-		for i := range chunk {
-			if m := &chunk[i]; m.offset != 0 {
-				f(uint32(c)<<chunkBits|uint32(i), m)
-			}
-		}
-	}
-}
-
 // sequence is a list of messages of one mailbox, sorted by offset. To remove a message moves
 // those behind it, which are four bytes each.
 type sequence []uint32

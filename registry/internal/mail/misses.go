@@ -31,7 +31,7 @@ func (s *Store) noteLostCopy(slot uint32) {
 	if m.marks&copied == 0 || m.state != MessagePending || s.isStale(slot) {
 		return
 	}
-	key := s.sources[slot]
+	key := s.sources.get(slot)
 	home, known := s.homes[binary.BigEndian.Uint64(key[:8])]
 	if service, ok := strings.CutPrefix(home, serviceMailbox); ok || !known {
 		s.noteMiss(s.boxes[m.box], service)

@@ -68,7 +68,7 @@ func (r *mailroom) isForService(slot uint32) bool {
 
 // ownerOfCopy returns the owner to whom the original of a copy was sent, or "".
 func (r *mailroom) ownerOfCopy(slot uint32) string {
-	key := r.sources[slot]
+	key := r.sources.get(slot)
 	owner, isOwner := strings.CutPrefix(r.homes[binary.BigEndian.Uint64(key[:8])], ownerMailbox)
 	if !isOwner {
 		return ""

@@ -228,7 +228,7 @@ func (r *mailroom) describe(slot uint32) (v Message) {
 	if m.marks&copied == 0 {
 		v.Key = r.bodyKey(slot)
 	} else {
-		v.Key, v.CopyKey = r.sources[slot], r.bodyKey(slot)
+		v.Key, v.CopyKey = r.sources.get(slot), r.bodyKey(slot)
 	}
 	return v
 }

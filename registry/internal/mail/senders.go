@@ -3,7 +3,6 @@ package mail
 import (
 	"encoding/binary"
 	"strings"
-	"unique"
 
 	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/internal/record"
@@ -49,8 +48,8 @@ type senderTable struct {
 	accounts []*account // nil for a free index
 	unused   []uint32
 	byName   map[Identity]*account
-	charges  []*[chunkSize]charge // by the slot of the message
-	order    slotset.Heap         // empty; the template of account.queue
+	charges  column[charge] // by the slot of the message
+	order    slotset.Heap   // empty; the template of account.queue
 }
 
 func (t *senderTable) init(all *messages) {
@@ -64,7 +63,7 @@ func (t *senderTable) init(all *messages) {
 	t.order = slotset.NewHeap(before, func(slot uint32) *uint32 { return &t.at(slot).place })
 }
 
-func (t *senderTable) at(slot uint32) *charge { return &t.charges[slot>>chunkBits][slot%chunkSize] }
+func (t *senderTable) at(slot uint32) *charge { return t.charges.at(slot) }
 
 // of returns the account of a pending message or a dead letter.
 func (t *senderTable) of(slot uint32) *account { return t.accounts[t.at(slot).account] }
@@ -89,10 +88,7 @@ func (t *senderTable) open(ns, sender string) *account {
 
 // add charges a message to an account.
 func (t *senderTable) add(a *account, slot uint32, m *message, revision uint64) {
-	for int(slot>>chunkBits) >= len(t.charges) {
-		t.charges = append(t.charges, new([chunkSize]charge))
-	}
-	*t.at(slot) = charge{revision: revision, account: a.local}
+	t.charges.set(slot, charge{revision: revision, account: a.local})
 	a.messages++
 	a.bytes += m.charge()
 	if m.isDroppable() {
@@ -179,31 +175,47 @@ func (r *mailroom) digestSender(h uint64, slot uint32) uint64 {
 	return digest.Mix(digest.Mix(h, r.senders.of(slot).hash), r.senders.at(slot).revision)
 }
 
-// loadedCharge is what appendSender has appended. It waits until all records are loaded, because the
-// record of the mailbox has the namespace.
-type loadedCharge struct {
-	sender   unique.Handle[string]
-	revision uint64
+// loadedSenders numbers the senders during a load. Their accounts are opened when all records are
+// loaded, because the record of the mailbox has the namespace. Until then charge.account is an index
+// of names, so that a load needs no more memory for each message than the loaded state.
+type loadedSenders struct {
+	names []string
+	index map[string]uint32
+}
+
+func (l *loadedSenders) number(name string) uint32 {
+	n, known := l.index[name]
+	if known {
+		return n
+	}
+
+	if l.index == nil {
+		l.index = make(map[string]uint32)
+	}
+	n = uint32(len(l.names))
+	l.names = append(l.names, name)
+	l.index[name] = n
+	return n
 }
 
 func (s *Store) loadSender(r *record.Reader, slot uint32) {
 	if s.at(slot).marks&attributed == 0 {
 		return
 	}
-	c, loaded := loadedCharge{unique.Make(r.Text()), r.Uvarint()}, &s.loading
-	if c.sender.Value() == "" {
+
+	sender := r.Text()
+	if sender == "" {
 		r.Fail()
 	}
-	loaded.charges = append(loaded.charges, make([]loadedCharge, max(0, int(slot)+1-len(loaded.charges)))...)
-	loaded.charges[slot] = c
+	s.senders.charges.set(slot, charge{revision: r.Uvarint(), account: s.loading.senders.number(sender)})
 }
 
 // settleSender charges a loaded pending message or dead letter.
 func (s *Store) settleSender(slot uint32) {
 	m, sender, revision := s.at(slot), "", uint64(0)
 	if m.marks&attributed != 0 {
-		c := s.loading.charges[slot]
-		sender, revision = c.sender.Value(), c.revision
+		c := s.senders.at(slot)
+		sender, revision = s.loading.senders.names[c.account], c.revision
 	}
 	s.senders.add(s.senders.open(s.boxes[m.box].NS, sender), slot, m, revision)
 }

@@ -12,7 +12,7 @@ import (
 // state only, so the state machine cannot copy them. The large maps hold no pointers, which spares
 // the garbage collector.
 type sharing struct {
-	sources  map[uint32]BodyKey // by slot: the body of a copy that is pending or a dead letter
+	sources  column[BodyKey]    // by slot: the body of a copy that is pending or a dead letter
 	receipts map[uint32]receipt // by slot: of originals and their tombstones
 	shares   map[BodyKey]share  // not persisted: a load counts the references
 	waiting  map[string]int     // by namespace: originals that have not ended
@@ -37,7 +37,7 @@ type receipt struct {
 }
 
 func (h *sharing) init() {
-	h.sources, h.receipts, h.shares = make(map[uint32]BodyKey), make(map[uint32]receipt), make(map[BodyKey]share)
+	h.receipts, h.shares = make(map[uint32]receipt), make(map[BodyKey]share)
 	h.waiting, h.homes, h.steps = make(map[string]int), make(map[uint64]string), copySteps
 }
 
@@ -50,7 +50,7 @@ func (h *sharing) noteHome(b *mailbox) {
 // contentKey returns the key of a message's body. It differs from bodyKey for a copy.
 func (r *mailroom) contentKey(slot uint32) BodyKey {
 	if r.at(slot).marks&copied != 0 {
-		return r.sources[slot]
+		return r.sources.get(slot)
 	}
 	return r.bodyKey(slot)
 }
@@ -99,7 +99,7 @@ func (s *Store) releaseBody(slot uint32) {
 	} else { // the tombstone of a copy is like any other
 		r.boxes[m.box].copies--
 		s.changeMessage(slot, func(m *message) { m.marks &^= copied })
-		delete(r.sources, slot)
+		r.sources.set(slot, BodyKey{})
 	}
 	if h.refs--; h.refs > 0 && !(core.Planted && s.core.Faults.SharedBodyDropped) {
 		r.shares[key] = h
@@ -114,7 +114,7 @@ func (s *Store) addCopy(b *mailbox, of uint32) {
 	from, slot := s.at(of), s.takeSlot()
 	m := s.at(slot)
 	*m = message{id: from.id, size: from.size, ttl: from.ttl, marks: copied | from.marks&(strict|personal)}
-	s.sources[slot] = s.bodyKey(of)
+	s.sources.set(slot, s.bodyKey(of))
 	s.insertMessage(b, slot, from.until, s.senders.of(of))
 }
 
@@ -133,7 +133,7 @@ func (r *mailroom) waitingOriginals(slots []uint32) (originals []uint32) {
 		if r.at(slot).marks&copied == 0 {
 			continue
 		}
-		if at := r.shares[r.sources[slot]].original; at != 0 && r.at(at-1).state == MessagePending {
+		if at := r.shares[r.sources.get(slot)].original; at != 0 && r.at(at-1).state == MessagePending {
 			originals = append(originals, at-1)
 		}
 	}
@@ -150,7 +150,7 @@ func (s *Store) endOriginal(slot uint32) {
 func (r *mailroom) appendSharing(dst []byte, slot uint32) []byte {
 	switch marks := r.at(slot).marks; {
 	case marks&copied != 0:
-		key := r.sources[slot]
+		key := r.sources.get(slot)
 		return append(dst, key[:]...)
 	case marks&original != 0:
 		t := r.receipts[slot]
@@ -163,7 +163,7 @@ func (r *mailroom) appendSharing(dst []byte, slot uint32) []byte {
 func (r *mailroom) loadSharing(in *record.Reader, slot uint32) {
 	switch marks := r.at(slot).marks; {
 	case marks&copied != 0:
-		r.sources[slot] = read16(in)
+		r.sources.set(slot, read16(in))
 	case marks&original != 0:
 		r.receipts[slot] = receipt{ReadFanout(in), in.Uvarint(), in.Uvarint()}
 	}
@@ -173,7 +173,7 @@ func (r *mailroom) loadSharing(in *record.Reader, slot uint32) {
 func (r *mailroom) digestSharing(h uint64, slot uint32) uint64 {
 	switch marks := r.at(slot).marks; {
 	case marks&copied != 0:
-		key := r.sources[slot]
+		key := r.sources.get(slot)
 		return digest.Mix(digest.Mix(h, binary.BigEndian.Uint64(key[:8])), binary.BigEndian.Uint64(key[8:]))
 	case marks&original != 0:
 		t := r.receipts[slot]

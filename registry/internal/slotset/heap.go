@@ -59,6 +59,9 @@ func (h *Heap) Remove(slot uint32) {
 	}
 }
 
+// Replace puts a slot in the place of another one, whose rank and position it has taken over.
+func (h *Heap) Replace(slot uint32) { h.slots[*h.place(slot)] = slot }
+
 // Fix moves a slot to its new position after its rank has changed.
 func (h *Heap) Fix(slot uint32) {
 	h.siftDown(int(*h.place(slot)))

@@ -1,0 +1,48 @@
+package registry
+
+import (
+	"fmt"
+	"runtime"
+	"testing"
+)
+
+// The tombstones that remain belong to a few mailboxes, so they lie in every chunk of the slab.
+func TestDeletedMailReturnsItsMemory(t *testing.T) {
+	const members, messages = 200, 500
+	b := newOwnerMail(t)
+	b.entry(&SetRules{Level: ReliableMailRules})
+	b.fillRoom(members, func(i int) string { return fmt.Sprint(i) })
+	flushedHeap := func() int {
+		b.r.Flush(func(Kind, []byte, []byte) {})
+		return int(heap())
+	}
+	empty := flushedHeap()
+
+	for n := range messages {
+		c := toRoom(n + 1)
+		c.TTL = 1 << 30
+		b.entry(c)
+	}
+	full := flushedHeap() - empty
+	if got := full / (members * messages); got > 120 {
+		t.Errorf("got %d bytes for each copy, want at most 120", got)
+	}
+
+	b.limits(MailLimits{Tombstones: 10})
+	for i := 5; i < members; i++ {
+		b.entry(&DeleteMail{NS: "ns", Mailbox: fmt.Sprint("m", i)})
+	}
+	for range 10 {
+		b.entry()
+	}
+
+	// The slab may keep up to 32,768 free slots, a third of these.
+	if got := flushedHeap() - empty; got > full/2 {
+		t.Errorf("got %d bytes after the deletion of most mail, want less than half of %d", got, full)
+	}
+	if got := len(b.r.Messages("ns", "m0", 0, 1000, b.r.core.ClusterMS).Messages); got != messages {
+		t.Errorf("got %d messages in a mailbox that was not deleted, want %d", got, messages)
+	}
+	b.check()
+	runtime.KeepAlive(b)
+}
