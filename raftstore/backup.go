@@ -7,6 +7,8 @@ import (
 	"io"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/lib/memory"
+	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/pages"
@@ -94,7 +96,18 @@ func (s *Store) Backup() (*Backup, error) {
 // with that state. The error wraps ErrBackup. If it also wraps ErrNewerFormat, the
 // checksums are correct, and the BackupInfo has at least the size.
 func CheckBackup(f io.ReaderAt, size int64) (BackupInfo, error) {
-	return checkBackup(f, size, checkLoadable)
+	return checkBackupWithin(f, size, 0)
+}
+
+// checkBackupWithin is CheckBackup for a node. It refuses a backup that exceeds the node's memory.
+func checkBackupWithin(f io.ReaderAt, size int64, limit memory.Limit) (BackupInfo, error) {
+	info, err := checkBackup(f, size, func(f io.ReaderAt, size int64) error {
+		return checkLoadable(f, size, &heapGuard{limit: limit})
+	})
+	if errors.Is(err, ErrNoMemory) {
+		err = fmt.Errorf("%w (%s in all): give the nodes more memory, or restore it into a new cluster", ErrNoMemory, words.Size(uint64(limit)))
+	}
+	return info, err
 }
 
 // ScanBackup is CheckBackup without the replica, so it needs little memory. It finds damaged
@@ -178,11 +191,14 @@ func checkFrame(f io.ReaderAt, size int64) (format.FrameHeader, error) {
 
 // checkLoadable verifies each page and record of a copy of state.db, and loads them
 // into a temporary replica.
-func checkLoadable(f io.ReaderAt, size int64) error {
+func checkLoadable(f io.ReaderAt, size int64, guard *heapGuard) error {
 	check := &imageCheck{foreign: true}
 	r := registry.NewReplica("check")
 	var renewals []byte
 	visit := func(bucket string, key, value []byte) error {
+		if err := guard.admitRecord(); err != nil {
+			return err
+		}
 		if err := check.visit(bucket, key, value); err != nil {
 			return err
 		}

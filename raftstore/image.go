@@ -13,6 +13,7 @@ import (
 	bolt "go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
 
+	"github.com/rollcall/rollcall/internal/lib/memory"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
@@ -301,10 +302,13 @@ func (w *imageWriter) writeRenewals(c *capture) error {
 }
 
 // loadImage loads all records of the image into an empty replica.
-func loadImage(db *bolt.DB, r *registry.Replica) error {
+func loadImage(db *bolt.DB, r *registry.Replica) error { return loadImageWithin(db, r, 0) }
+
+// loadImageWithin is loadImage, but returns ErrNoMemory before the process exceeds limit.
+func loadImageWithin(db *bolt.DB, r *registry.Replica, limit memory.Limit) error {
 	return boltfile.CatchPanic(func() error {
 		return db.View(func(tx *bolt.Tx) error {
-			if err := loadRecords(tx, r); err != nil {
+			if err := loadRecords(tx, r, &heapGuard{limit: limit}); err != nil {
 				return err
 			}
 			if err := loadRenewals(tx, r); err != nil {
@@ -315,13 +319,16 @@ func loadImage(db *bolt.DB, r *registry.Replica) error {
 	})
 }
 
-func loadRecords(tx *bolt.Tx, r *registry.Replica) error {
+func loadRecords(tx *bolt.Tx, r *registry.Replica, guard *heapGuard) error {
 	return tx.ForEach(func(name []byte, b *bolt.Bucket) error {
 		kind, ok := format.ParseKind(string(name))
 		if !ok {
 			return nil
 		}
 		return b.ForEach(func(key, stored []byte) error {
+			if err := guard.admitRecord(); err != nil {
+				return err
+			}
 			value, err := format.DecodeRecord(kind, key, stored)
 			if err != nil {
 				return err

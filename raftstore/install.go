@@ -16,6 +16,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/lib/memory"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/chanlock"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
@@ -204,7 +205,7 @@ func (in *snapshotReceiver) installSnapshot(ctx context.Context, r *receivedSnap
 	if own := m.clusterID(); own != "" && h.ClusterID != "" && h.ClusterID != own {
 		return answer, fmt.Errorf("the snapshot belongs to cluster %s, not to %s", h.ClusterID, own)
 	}
-	next, err := m.image.prepareFile(r.image, h, installRequest{replica: m.newReplica()})
+	next, err := m.image.prepareFile(r.image, h, m.newInstallRequest())
 	if err != nil {
 		return answer, fmt.Errorf("read snapshot: %w", err)
 	}
@@ -325,27 +326,27 @@ func (m *machine) takePreparedImage(h format.FrameHeader) *preparedImage {
 
 // installRequest describes a snapshot that is to be installed.
 type installRequest struct {
-	source    io.Reader
-	minIndex  uint64            // the index of the snapshot, if the header has a lower one
-	clusterID string            // the cluster that it must belong to; "" for any
-	replica   *registry.Replica // an empty replica, into which the snapshot is loaded
+	source     io.Reader
+	minIndex   uint64                   // the index of the snapshot, if the header has a lower one
+	clusterID  string                   // the cluster that it must belong to; "" for any
+	newReplica func() *registry.Replica // returns an empty replica
+	memory     memory.Limit             // within which prepareFile loads the replica
 	// restart changes the loaded replica before the image is used. May be nil.
 	restart func(*registry.Replica)
 }
 
-// install replaces the image with the one in a snapshot. The old file stays until the
-// new one is complete, verified, loaded into the replica and durable under its final
-// name. Readers of the file wait until put has made the new replica the current one.
-func (m *image) install(a installRequest, put func(format.FrameHeader)) error {
+// prepare receives, verifies and loads the state in a snapshot. The old file stays until
+// machine.replaceState has made the new one durable under its final name.
+func (m *image) prepare(a installRequest) (*preparedImage, error) {
 	h, err := m.receiveFile(a.source, a.clusterID)
 	if err != nil {
-		return fmt.Errorf("receive snapshot: %w", err)
+		return nil, fmt.Errorf("receive snapshot: %w", err)
 	}
 	next, err := m.prepareFile(m.path+durable.TempSuffix, h, a)
 	if err != nil {
-		return fmt.Errorf("read snapshot: %w", err)
+		return nil, fmt.Errorf("read snapshot: %w", err)
 	}
-	return m.replaceWith(next, func() { put(h) })
+	return next, nil
 }
 
 // preparedImage is a state.db that was received, verified and loaded. It only has to
@@ -356,7 +357,8 @@ type preparedImage struct {
 	db      *bolt.DB
 	mapping int64 // see image.mapping
 	head    format.StateHead
-	replica *registry.Replica
+	request installRequest
+	replica *registry.Replica // nil if it did not fit beside the present one
 }
 
 // replaceWith replaces the present file with the prepared one.
@@ -430,41 +432,45 @@ func (m *image) prepareFile(path string, h format.FrameHeader, a installRequest)
 	if err := boltfile.Verify(path, check.visit, check.finish); err != nil {
 		return nil, err
 	}
-	next := &preparedImage{path: path, header: h, head: check.head, replica: a.replica}
+	next := &preparedImage{path: path, header: h, head: check.head, request: a}
 	next.head.Index, next.head.Renewals = max(next.head.Index, h.Index, a.minIndex), max(next.head.Renewals, a.minIndex)
 	var err error
 	if next.db, next.mapping, err = boltfile.OpenGrowable(path); err != nil { // also reads every page
 		return nil, err
 	}
-	if err := loadAndMark(next.db, &next.head, a); err != nil {
+	if err := next.load(a.memory); err != nil && !errors.Is(err, ErrNoMemory) {
 		return nil, errors.Join(err, next.db.Close())
 	}
 	return next, nil
 }
 
-// loadAndMark loads a file that is not in use yet, and writes its new head.
-func loadAndMark(db *bolt.DB, head *format.StateHead, a installRequest) error {
-	if err := loadImage(db, a.replica); err != nil {
+// load loads the file into a new replica, and writes its new head. It returns ErrNoMemory, and has
+// changed nothing, if the replica does not fit into limit.
+func (p *preparedImage) load(limit memory.Limit) error {
+	r := p.request.newReplica()
+	if err := loadImageWithin(p.db, r, limit); err != nil {
 		return err
 	}
-	return db.Update(func(tx *bolt.Tx) error {
-		if err := a.restartReplica(&imageWriter{tx: tx, head: head}); err != nil {
+
+	p.replica = r
+	return p.db.Update(func(tx *bolt.Tx) error {
+		if err := p.request.restartReplica(r, &imageWriter{tx: tx, head: &p.head}); err != nil {
 			return err
 		}
-		return tx.Bucket([]byte(format.HeadBucket)).Put(format.HeadKey, head.Encode())
+		return tx.Bucket([]byte(format.HeadBucket)).Put(format.HeadKey, p.head.Encode())
 	})
 }
 
 // restartReplica calls restart with the loaded replica, and writes the changes to the
 // image.
-func (a *installRequest) restartReplica(w *imageWriter) error {
+func (a *installRequest) restartReplica(r *registry.Replica, w *imageWriter) error {
 	if a.restart == nil {
 		return nil
 	}
-	a.restart(a.replica)
+	a.restart(r)
 	w.head.Index = a.minIndex // the index of the restore replaces the one in the backup
-	c := &capture{index: a.minIndex, renewals: a.replica.Renewals()}
-	a.replica.Flush(c.addChange)
+	c := &capture{index: a.minIndex, renewals: r.Renewals()}
+	r.Flush(c.addChange)
 	return w.writeCaptures(c)
 }
 

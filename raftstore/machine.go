@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rollcall/rollcall/internal/lib/memory"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -46,6 +47,7 @@ type machine struct {
 	awaitSynced func(index uint64) error
 	checkSpace  func(bytes uint64) error // refuses a snapshot that is too large for the disk; may be nil
 
+	memory        memory.Limit
 	flushBytes    int
 	expiringUntil atomic.Int64 // when the present mass expiry counts as over, by monotonicNow
 	fanoutUntil   atomic.Int64 // likewise for messages to large rooms
@@ -114,8 +116,7 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 			m.replayed = 0
 		}
 	}
-	m.indexWaiters.wake(m.applied.Load())
-	m.revisionWaiters.wake(m.revision.Load())
+	m.wakeWaiters()
 	m.flushIfLarge()
 	return responses
 }
@@ -367,14 +368,18 @@ func (m *machine) restoreSnapshot(source io.Reader, index uint64) error {
 	if err != nil {
 		return fmt.Errorf("receive snapshot: %w", err)
 	}
-	if next := m.takePreparedImage(h); next != nil {
-		return m.image.replaceWith(next, func() { m.setReplica(next.replica, max(h.Index, index), h.Term, m.onRestore) })
+
+	next := m.takePreparedImage(h)
+	if next == nil {
+		a := m.newInstallRequest()
+		a.source = io.MultiReader(bytes.NewReader(h.Append(nil)), source)
+		a.minIndex = index
+		a.clusterID = m.clusterID()
+		if next, err = m.image.prepare(a); err != nil {
+			return err
+		}
 	}
-	source = io.MultiReader(bytes.NewReader(h.Append(nil)), source)
-	r := m.newReplica()
-	return m.image.install(installRequest{source: source, minIndex: index, clusterID: m.clusterID(), replica: r}, func(h format.FrameHeader) {
-		m.setReplica(r, max(h.Index, index), h.Term, m.onRestore)
-	})
+	return m.replaceState(next, max(h.Index, index), h.Term, m.onRestore)
 }
 
 func (m *machine) setReplacing(replacing bool) {
@@ -387,6 +392,13 @@ func (m *machine) setReplacing(replacing bool) {
 // before any reader can see r.
 func (m *machine) setReplica(r *registry.Replica, index, term uint64, onSet func(revision uint64)) {
 	m.mu.Lock()
+	m.setReplicaLocked(r, index, term, onSet)
+	m.mu.Unlock()
+	m.wakeWaiters()
+}
+
+// setReplicaLocked is setReplica for callers that hold the lock, and call wakeWaiters afterwards.
+func (m *machine) setReplicaLocked(r *registry.Replica, index, term uint64, onSet func(revision uint64)) {
 	m.replica, m.term, m.parts, m.replayed = r, term, nil, 0
 	if err := m.updateRules(r); err != nil {
 		_ = m.stopApplying(err) // it stores and reports the error
@@ -397,7 +409,9 @@ func (m *machine) setReplica(r *registry.Replica, index, term uint64, onSet func
 	if onSet != nil {
 		onSet(r.Revision())
 	}
-	m.mu.Unlock()
-	m.indexWaiters.wake(index)
-	m.revisionWaiters.wake(r.Revision())
+}
+
+func (m *machine) wakeWaiters() {
+	m.indexWaiters.wake(m.applied.Load())
+	m.revisionWaiters.wake(m.revision.Load())
 }

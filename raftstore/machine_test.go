@@ -12,7 +12,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -184,14 +183,15 @@ func TestFlushAmidARestore(t *testing.T) {
 
 	m.apply(t, 1, grant("old"))
 	m.setReplacing(true)
-	r := m.newReplica()
-	must(t, m.image.install(installRequest{source: &stream, replica: r}, func(h format.FrameHeader) {
+	next, err := m.image.prepare(installRequest{source: &stream, newReplica: m.newReplica})
+	must(t, err)
+	must(t, m.image.replaceWith(next, func() {
 		m.captureChanges(nil)
-		m.setReplica(r, h.Index, h.Term, nil)
+		m.setReplica(next.replica, next.header.Index, next.header.Term, nil)
 	}))
 	m.setReplacing(false)
 	must(t, m.flush())
-	r = registry.NewReplica("n1")
+	r := registry.NewReplica("n1")
 	must(t, loadImage(m.image.db, r))
 	if r.Digest() != source.replica.Digest() || r.Len() != 1 {
 		t.Fatalf("the image holds %d leases", r.Len())

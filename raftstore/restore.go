@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/memory"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
@@ -123,15 +124,15 @@ type Upload struct {
 func (u *Upload) Close() error { return u.file.Close() }
 
 // Upload reads a backup to this node's disk and verifies it like CheckBackup. It does
-// not change the state. The error is ErrBackup, ErrTooLarge, ErrNoRoom, or that of the
-// reader.
+// not change the state. The error is ErrBackup, ErrTooLarge, ErrNoRoom, ErrNoMemory, or
+// that of the reader.
 func (s *Store) Upload(r io.Reader) (*Upload, error) {
 	f, err := durable.NewSpool(s.cfg.Dir.path)
 	if err != nil {
 		return nil, fmt.Errorf("receive backup: %w", err)
 	}
 	u := &Upload{file: f}
-	err = u.receive(r, s.checkRoom)
+	err = u.receive(r, s.cfg.Memory, s.checkRoom)
 	if err == nil && u.Info.Rules > s.machine.rules.Load() {
 		err = fmt.Errorf("%w: it has rules level %d, which this cluster has not reached: if some nodes run an older version, upgrade them first; "+
 			"if the level is held, run rollcall cluster raise-rules", ErrBackup, u.Info.Rules)
@@ -144,14 +145,14 @@ func (s *Store) Upload(r io.Reader) (*Upload, error) {
 
 // receive copies the backup to the file and verifies it. It also checks that the disk
 // has room for the restore.
-func (u *Upload) receive(r io.Reader, checkRoom func(bytes uint64) error) error {
+func (u *Upload) receive(r io.Reader, limit memory.Limit, checkRoom func(bytes uint64) error) error {
 	sum := crc32.New(format.Castagnoli)
 	size, err := copyWithRoom(io.MultiWriter(u.file, sum), r, checkRoom)
 	if err != nil {
 		return err
 	}
 	u.sum = sum.Sum32()
-	if u.Info, err = CheckBackup(u.file, size); err != nil {
+	if u.Info, err = checkBackupWithin(u.file, size, limit); err != nil {
 		return err
 	}
 	return checkRoom(roomFactor * uint64(size))

@@ -135,19 +135,22 @@ func (m *machine) installBackup(p *piece, l *raft.Log) (refused any, err error) 
 	}
 	m.setReplacing(true)
 	defer m.setReplacing(false)
-	r := m.newReplica()
+
 	how := m.newRestoration(p, l)
-	a := installRequest{
-		source: in.file, minIndex: l.Index, replica: r,
-		restart: func(r *registry.Replica) { r.Restart(how) },
+	a := m.newInstallRequest()
+	a.source = in.file
+	a.minIndex = l.Index
+	a.restart = func(r *registry.Replica) { r.Restart(how) }
+	next, err := m.image.prepare(a)
+	if err != nil {
+		return nil, err
 	}
-	return nil, m.image.install(a, func(format.FrameHeader) {
-		m.setReplica(r, l.Index, l.Term, func(revision uint64) {
-			m.lastRestore = finishedRestore{p.id, l.Index, revision}
-			if m.onRestore != nil {
-				m.onRestore(revision)
-			}
-		})
+
+	return nil, m.replaceState(next, l.Index, l.Term, func(revision uint64) {
+		m.lastRestore = finishedRestore{p.id, l.Index, revision}
+		if m.onRestore != nil {
+			m.onRestore(revision)
+		}
 	})
 }
 

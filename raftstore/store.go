@@ -144,7 +144,7 @@ func newStore(cfg Config) *Store {
 		clusterID: func() string { return d.Identity().ClusterID }, saveRules: d.setRules,
 		onApply: cfg.OnApply, onRestore: s.afterRestore, onFatal: s.reportFatal,
 		requestFlush: func() { notify.Wake(s.flushNow) }, hasProposals: s.proposals.hasPending,
-		awaitSynced: s.log.AwaitSynced, checkSpace: s.checkFits,
+		awaitSynced: s.log.AwaitSynced, checkSpace: s.checkFits, memory: cfg.Memory,
 	}
 	return s
 }

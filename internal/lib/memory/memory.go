@@ -26,6 +26,10 @@ func (l Limit) ForRuntime() uint64 { return uint64(l) / 4 * 3 }
 // ForState returns the live heap that the replicated state may have, or 0 for any.
 func (l Limit) ForState() uint64 { return uint64(l) / 20 * 9 }
 
+// ForTwoStates returns the live heap up to which a node loads the records of a second state beside
+// its own, or 0 for any. The indexes of those records come on top.
+func (l Limit) ForTwoStates() uint64 { return uint64(l) / 5 * 3 }
+
 // InFlight returns about how much heap the buffers hold during an overload, or 0 without a limit.
 func (l Limit) InFlight() uint64 { return min(uint64(l), fullBuffersFrom) / 5 }
 

@@ -132,7 +132,7 @@ func uploadError(err error) error {
 		p := wire.NewProblem(wire.CodeTooLarge, err.Error())
 		p.LimitBytes = raftstore.MaxBackup
 		return p
-	case errors.Is(err, raftstore.ErrBackup):
+	case errors.Is(err, raftstore.ErrBackup), errors.Is(err, raftstore.ErrNoMemory):
 		p := wire.NewProblem(wire.CodeInvalidRequest, err.Error()+"; nothing was changed")
 		p.Field = "body"
 		return p
