@@ -382,6 +382,10 @@ locks: $(JS_DIR)/node_modules ## 20 processes contend for a lock for DURATION (2
 powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (needs root and loop devices)
 	ROLLCALL_POWERCUTS=$(CUTS) ROLLCALL_POWERCUT_SEED=$(SEED) $(GO) test -tags e2e -count 1 -timeout 24h -v -run '^TestPowerCut' ./tests/e2e
 
+.PHONY: soak-limits
+soak-limits: ## a chat, a fleet and unread mail on small disks and in little memory: four setups (RUN=NAME picks one) for DURATION (10m) each; needs root, loop devices and cgroups
+	ROLLCALL_SOAK=$(or $(DURATION),10m) $(GO) test -tags e2e -count 1 -timeout 24h -v -run '^TestSoakWithinLimits$$/$(RUN)' ./tests/e2e
+
 # .ci/run installs Consul, Compose and other programs into dist/tools.
 .PHONY: torture
 torture: export PATH := $(PATH):$(CURDIR)/dist/tools/bin
@@ -406,6 +410,7 @@ torture: build ## the other platforms, and the long runs of what .ci/run keeps s
 	$(MAKE) test-kubernetes FULL=1
 	$(MAKE) test-oracle SEEDS=10
 	$(MAKE) powercut
+	$(MAKE) soak-limits
 	$(MAKE) locks
 	$(MAKE) nemesis SCENARIOS=pairs DURATION=$(or $(DURATION),30m)
 	$(MAKE) nemesis SCENARIOS=routine DURATION=$(or $(DURATION),30m) FROM=$(RELEASED)

@@ -74,10 +74,15 @@ func (p *process) startWithin(memory int) {
 // joins the group first.
 func (p *process) startIn(group string) {
 	p.t.Helper()
+	launch := p.child.Launch // of a disk that hosts the node
+	if launch == nil {
+		launch = (*exec.Cmd).Start
+	}
+
 	p.child.Launch = func(cmd *exec.Cmd) error {
 		cmd.Args = append([]string{"sh", "-c", `echo $$ >"$0" && exec "$@"`, filepath.Join(group, "cgroup.procs"), cmd.Path}, cmd.Args[1:]...)
 		cmd.Path = "/bin/sh"
-		return cmd.Start()
+		return launch(cmd)
 	}
 	p.t.Cleanup(p.kill) // before the group goes
 	p.start()
@@ -88,8 +93,8 @@ func (p *process) startIn(group string) {
 func newMemoryGroup(t *testing.T, name string, memory int) (dir string, err error) {
 	t.Helper()
 	for root, limit := range map[string]string{
-		"/sys/fs/cgroup":        "memory.max",            // version 2
-		"/sys/fs/cgroup/memory": "memory.limit_in_bytes", // version 1
+		"/sys/fs/cgroup": "memory.max",            // version 2
+		ownMemoryGroup(): "memory.limit_in_bytes", // version 1
 	} {
 		if _, err := os.Stat(filepath.Join(root, "cgroup.procs")); err != nil {
 			continue
@@ -101,6 +106,21 @@ func newMemoryGroup(t *testing.T, name string, memory int) (dir string, err erro
 		return dir, os.WriteFile(filepath.Join(dir, limit), []byte(strconv.Itoa(memory)), 0o600)
 	}
 	return "", errors.ErrUnsupported
+}
+
+// ownMemoryGroup returns the directory of this process's group in version 1, below which a child stays
+// within the limits of the test. In version 2, a group with processes cannot have limited children.
+func ownMemoryGroup() string {
+	const mount = "/sys/fs/cgroup/memory"
+	groups, _ := os.ReadFile("/proc/self/cgroup")
+	_, rest, _ := strings.Cut(string(groups), ":memory:")
+	own, _, _ := strings.Cut(rest, "\n")
+
+	dir := filepath.Join(mount, own)
+	if _, err := os.Stat(dir); err != nil { // a container has its own group at the mount
+		return mount
+	}
+	return dir
 }
 
 func makeGroup(t *testing.T, dir string) error {
