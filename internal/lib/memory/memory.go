@@ -30,9 +30,6 @@ func (l Limit) ForState() uint64 { return uint64(l) / 20 * 9 }
 // its own, or 0 for any. The indexes of those records come on top.
 func (l Limit) ForTwoStates() uint64 { return uint64(l) / 5 * 3 }
 
-// InFlight returns about how much heap the buffers hold during an overload, or 0 without a limit.
-func (l Limit) InFlight() uint64 { return min(uint64(l), fullBuffersFrom) / 5 }
-
 // ForTransaction returns the heap that one write to state.db may take, or 0 for any.
 func (l Limit) ForTransaction() uint64 { return uint64(l) / 8 }
 

@@ -5,7 +5,7 @@ import "github.com/rollcall/rollcall/registry/internal/core"
 // The footprints without bodies. TestUsageMatchesTheHeap in package registry checks them.
 var (
 	perMessage   = core.Footprint{Disk: 120, Memory: 110}
-	perCopy      = core.Footprint{Disk: 16, Memory: 44} // in addition
+	perCopy      = core.Footprint{Disk: 16, Memory: 16} // in addition
 	perBody      = core.Footprint{Disk: 70}
 	perShare     = core.Footprint{Memory: 50}
 	perReceipt   = core.Footprint{Disk: 20, Memory: 80}
@@ -21,8 +21,8 @@ func (s *Store) PendingFootprint() core.Footprint {
 	bodies := core.Footprint{Disk: s.bodies - s.repeatedBytes}
 	return bodies.Plus(
 		perMessage.Times(messages),
-		perCopy.Times(len(s.sources)),
-		perBody.Times(messages-len(s.sources)),
+		perCopy.Times(s.copies),
+		perBody.Times(messages-s.copies),
 		perShare.Times(len(s.shares)),
 		perReceipt.Times(s.originals),
 		perSender.Times(len(s.senders.byName)),

@@ -19,6 +19,7 @@ type sharing struct {
 	homes    map[uint64]string  // by number: the ids of the mailboxes of owners and services
 	steps    int                // copySteps
 
+	copies        int    // the sum of mailbox.copies
 	originals     int    // the sum of waiting
 	repeatedBytes uint64 // the part of mailroom.bodies that counts a shared body again
 }
@@ -73,6 +74,7 @@ func (r *mailroom) retainBody(slot uint32) {
 		r.waiting[r.boxes[m.box].NS]++
 	} else {
 		r.boxes[m.box].copies++
+		r.copies++
 	}
 	r.shares[key] = h
 }
@@ -98,6 +100,7 @@ func (s *Store) releaseBody(slot uint32) {
 		}
 	} else { // the tombstone of a copy is like any other
 		r.boxes[m.box].copies--
+		r.copies--
 		s.changeMessage(slot, func(m *message) { m.marks &^= copied })
 		r.sources.set(slot, BodyKey{})
 	}
