@@ -139,7 +139,7 @@ func newFlood(endpoint string) *flood {
 	return &flood{endpoint: endpoint, meta: heavy(), granted: make(map[string]uint64)}
 }
 
-// heavy is 8 KiB of meta: a node works on 16 MiB of such bodies at once, fewer than
+// heavy is 8 KiB of meta: a node works on at most 16 MiB of such bodies at once, fewer than
 // 2,000, however fast it is and however slow who asks.
 func heavy() map[string]string {
 	meta := make(map[string]string)
