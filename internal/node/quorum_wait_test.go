@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 const testQuorumWait = 40 * time.Second
@@ -125,5 +126,30 @@ func TestSoleVoterStopsAtOnce(t *testing.T) {
 
 		r.stop()
 		c.wantEnded(time.Second, 1, r)
+	})
+}
+
+// TestRolloutAfterScalingDownWaitsForTheVotes does what Argo CD does to go from five replicas to three.
+func TestRolloutAfterScalingDownWaitsForTheVotes(t *testing.T) {
+	if !testenv.Full() {
+		t.Skip("it takes seconds: set FULL=1")
+	}
+
+	runInBubble(t, func(c *cluster) {
+		var nodes []*runningNode
+		for i := 1; i <= 5; i++ {
+			cfg := config.Config{BootstrapExpect: 3, GrowAfter: time.Second, QuorumWait: 15 * time.Minute} // as in the chart
+			nodes = append(nodes, c.startNodeAt(testNodeID(i), testHost(i), cfg))
+		}
+		c.awaitVoters(5)
+
+		nodes[4].stopAndCheck(t)
+		nodes[3].stopAndCheck(t)
+		nodes[2].stop()
+		c.wantEnded(9*time.Minute, 0, nodes[2])
+		c.grantLease(nodes[0], "meanwhile", time.Minute)
+
+		c.wantEnded(2*time.Minute, 1, nodes[2])
+		c.grantLease(nodes[0], "afterwards", time.Minute)
 	})
 }
