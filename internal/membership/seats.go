@@ -23,7 +23,8 @@ func (v *View) nextSeats() []string {
 
 	var kept, seats []string
 	for _, s := range v.Servers {
-		keeps := slices.Contains(v.Seats, s.ID) && (s.Voter || voters < mostVoters && !v.isEdge(s.ID))
+		mayVote := s.Voter || voters < mostVoters && !v.isEdge(s.ID)
+		keeps := mayVote && slices.Contains(v.Seats, s.ID)
 		if keeps {
 			kept = append(kept, s.ID)
 		}

@@ -24,7 +24,8 @@ func (n *Node) countMissingVoters() wire.Voters {
 	settled := n.terms.Serving() != 0 && status.leader == n.serverID && n.terms.ServedFor() > healthyStaleness
 	isMissing := func(id string) bool {
 		live := slices.ContainsFunc(processes, func(m gossip.Member) bool { return m.Live() && serverOf(&m) == id })
-		return id != n.serverID && (!live || settled && n.serverStaleness(id) > healthyStaleness.Milliseconds())
+		lags := settled && n.serverStaleness(id) > healthyStaleness.Milliseconds()
+		return id != n.serverID && (!live || lags)
 	}
 
 	for _, id := range status.voters {
