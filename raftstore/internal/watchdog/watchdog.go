@@ -349,12 +349,16 @@ func (w *Watchdog) checkCalls(was bool) (hung bool) {
 	w.advanceRunTime()
 	overdue, took := w.overdueCall()
 	blocked := w.LongestWait() > HungAfter
-	waiting := (blocked || took > 0) && w.MayWait != nil && w.MayWait()
+	waiting := false
+	if blocked || took > 0 {
+		waiting = w.MayWait != nil && w.MayWait()
+	}
 	if w.waiting.Swap(waiting) != waiting && w.OnWaiting != nil {
 		w.OnWaiting(waiting)
 	}
 
-	hung = !waiting && (blocked || w.Stuck != nil && w.Stuck() != nil)
+	stuck := w.Stuck != nil && w.Stuck() != nil
+	hung = !waiting && (blocked || stuck)
 	if hung != was && w.OnHung != nil {
 		w.OnHung(hung)
 	}
