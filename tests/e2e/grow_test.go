@@ -11,11 +11,16 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // TestGrownClusterSurvivesTheDiskOfItsFirstNode follows "To grow" of the manual, with the new nodes started too early.
 func TestGrownClusterSurvivesTheDiskOfItsFirstNode(t *testing.T) {
+	if !testenv.Full() {
+		t.Skip("needs FULL=1; internal/node follows the same steps in virtual time")
+	}
 	t.Parallel()
+
 	first := newProcess(t, "n1", "--bootstrap-expect", "1")
 	c := cluster{first, newProcess(t, "n2", "--join", first.goss), newProcess(t, "n3", "--join", first.goss)}
 	for _, p := range c {
