@@ -258,7 +258,9 @@ func (v *view) sort() {
 	}
 	slices.SortFunc(v.instances, order)
 	slices.SortFunc(v.hosts, order)
-	slices.SortFunc(v.records, func(a, b *storedRecord) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
+	slices.SortFunc(v.records, func(a, b *storedRecord) int { // sessions from before a jump of the revisions can share a short index
+		return cmp.Or(cmp.Compare(a.CreateIndex, b.CreateIndex), strings.Compare(a.Session.ID, b.Session.ID))
+	})
 }
 
 func (v *view) nodeName(in *instance) string {
