@@ -34,7 +34,8 @@ func (m *Membership) reportAdmission(processes []gossip.Member, servers []raftst
 
 	self := m.config.Dir.Identity().Node
 	for _, p := range processes {
-		if p.Live() && !p.Self && p.ClusterID == "" && p.Role != roleEdge {
+		isNew := p.Live() && !p.Self && p.ClusterID == ""
+		if isNew && p.Role != roleEdge {
 			m.logRarely(slog.LevelWarn, "a node waits to be admitted, "+whyNotAdmitted(self), "other", p.Node)
 		}
 	}

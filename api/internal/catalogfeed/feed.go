@@ -155,8 +155,8 @@ func (f *Feed) advance() {
 			if r.Version().Reaches(f.version) { // else a snapshot or a backup has replaced the replica
 				events, kept = r.EventsAfter(f.upTo, viewStep)
 			}
-			f.version, f.origin, f.oldest, revision = r.Version(), r.Origin(), r.OldestEvent(), r.Revision()
-			f.indexOrigin = r.IndexOrigin()
+			f.version, f.oldest, revision = r.Version(), r.OldestEvent(), r.Revision()
+			f.origin, f.indexOrigin = r.Origin(), r.IndexOrigin()
 		})
 		if !kept {
 			f.from, f.upTo, f.changes, f.size = revision, revision, nil, tally{}

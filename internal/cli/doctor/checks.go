@@ -40,7 +40,7 @@ func (e *examination) findings() []finding {
 		return out
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.nodes)) {
-		out = append(out, e.nodes[name].checkReady(), e.nodes[name].checkStaleness())
+		out = append(out, e.checkServing(name)...)
 		out = append(out, e.checkTasks(e.nodes[name])...)
 		out = append(out, e.nodes[name].checkMetrics()...)
 	}
@@ -116,6 +116,17 @@ func connectError(err error) error {
 		return op.Err
 	}
 	return err
+}
+
+// checkServing says whether a node is ready and keeps up, or else that it is not admitted yet.
+func (e *examination) checkServing(name string) []finding {
+	v := e.nodes[name]
+	if c := e.clusterView(); c != nil && v.unready != nil {
+		if waiting, first := c.WaitingNodes(); slices.Contains(waiting, name) {
+			return []finding{{verdictFail, "ready", name + " is not ready, because " + first + " does not admit it", wire.CureBootstrapsAlone(first)}}
+		}
+	}
+	return []finding{v.checkReady(), v.checkStaleness()}
 }
 
 func (v *endpointReport) checkReady() finding {

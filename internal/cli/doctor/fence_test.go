@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"os"
@@ -34,6 +35,12 @@ func TestDoctorNamesTheNodesThatWaitForTheFirstOne(t *testing.T) {
 	got := fmt.Sprint(e.findings())
 	if want := "wait to be admitted: " + c.Nodes[1].ID + " restart " + c.Nodes[0].ID; !strings.Contains(got, want) || strings.Contains(got, "spare") {
 		t.Errorf("got %s, want %q and no spare", got, want)
+	}
+
+	waiting := e.nodes[c.Nodes[1].ID]
+	waiting.unready = errors.New("no cluster")
+	if found := e.checkServing(waiting.node); len(found) != 1 || !asksForJoin(found[0]) {
+		t.Errorf("the waiting node: got %v, want only the advice on --join", found)
 	}
 
 	c.Nodes[1].Role = "edge"
