@@ -320,9 +320,16 @@ func TestOverload(t *testing.T) {
 		b.mu.Lock()
 		b.attached.pausedUntil = time.Now().Add(time.Millisecond)
 		b.mu.Unlock()
-		overloaded(b.do(b.ctx, &registry.Grant{ID: string(make([]byte, 5000))}))
+		large := &registry.Grant{ID: string(make([]byte, 5000))}
+		alone, leave := context.WithCancel(b.ctx)
+		blocked(t, b.do(alone, large))
+		leave()
+		synctest.Wait()
+
 		gone, cancel := context.WithCancel(b.ctx)
-		for range 10 {
+		blocked(t, b.do(gone, grant("a")))
+		overloaded(b.do(b.ctx, large))
+		for range 9 {
 			blocked(t, b.do(gone, grant("a")))
 		}
 		overloaded(b.do(b.ctx, grant("a")))

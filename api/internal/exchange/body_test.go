@@ -2,6 +2,7 @@ package exchange
 
 import (
 	"errors"
+	"fmt"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -9,10 +10,18 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/internal/lib/memory"
 )
 
 func TestHeartbeatsHaveCapacityThatOtherBodiesCannotTake(t *testing.T) {
-	s, err := ops.New(ops.Config{Node: backendtest.New(0)})
+	for limit, wantMiB := range map[memory.Limit]int{0: 16, 1 << 30: 4, 64 << 20: 2} {
+		t.Run(fmt.Sprint(limit), func(t *testing.T) { checkCapacityOfBodies(t, limit, wantMiB) })
+	}
+}
+
+// checkCapacityOfBodies checks that a node takes wantMiB of other bodies, and then only heartbeats.
+func checkCapacityOfBodies(t *testing.T, limit memory.Limit, wantMiB int) {
+	s, err := ops.New(ops.Config{Node: backendtest.New(0), Limits: backend.Limits{Memory: limit}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,7 +32,7 @@ func TestHeartbeatsHaveCapacityThatOtherBodiesCannotTake(t *testing.T) {
 		open = append(open, r)
 		return r.ReadBody(bodies, renews, 0)
 	}
-	for range s.Limits.WriteBytes() >> 20 {
+	for range wantMiB {
 		if err := read(false); err != nil {
 			t.Fatal(err)
 		}

@@ -9,7 +9,39 @@ import (
 	"testing"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"github.com/rollcall/rollcall/internal/lib/memory"
 )
+
+func TestLimitIsTheLowerOfCgroupAndGOMEMLIMIT(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	for _, c := range []struct {
+		env    string
+		soft   int64 // as the runtime reads env at its start
+		cgroup uint64
+		want   memory.Limit
+	}{
+		{env: "", soft: math.MaxInt64, cgroup: 0, want: 0},
+		{env: "", soft: math.MaxInt64, cgroup: 8 << 30, want: 8 << 30},
+		{env: "off", soft: math.MaxInt64, cgroup: 8 << 30, want: 8 << 30},
+		{env: "3GiB", soft: 3 << 30, cgroup: 0, want: 4 << 30},
+		{env: "3GiB", soft: 3 << 30, cgroup: 8 << 30, want: 4 << 30},
+		{env: "8GiB", soft: 8 << 30, cgroup: 8 << 30, want: 8 << 30},
+	} {
+		t.Setenv("GOMEMLIMIT", c.env)
+		debug.SetMemoryLimit(c.soft)
+		readCgroup := func() (uint64, error) {
+			if c.cgroup == 0 {
+				return 0, memlimit.ErrNoLimit
+			}
+			return c.cgroup, nil
+		}
+
+		if got := limitMemoryTo(readCgroup, slog.New(slog.DiscardHandler)); got != c.want {
+			t.Errorf("%+v: got %d, want %d", c, got, c.want)
+		}
+	}
+}
 
 func TestMemoryLimitIsThreeQuartersOfTheCgroup(t *testing.T) {
 	const unchanged = math.MaxInt64
