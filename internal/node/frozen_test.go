@@ -46,7 +46,7 @@ func TestSoleVoterServesReadsWhileItsDiskIsFrozen(t *testing.T) {
 		if refusal.Code != wire.CodeNoLeader || !strings.HasPrefix(refusal.Detail, "the disk of the only voter") {
 			t.Errorf("got %+v, want no_leader that names the disk", refusal)
 		}
-		if a := c.mustRequest(voter, "GET", wire.PathOverview, nil, 200); !strings.Contains(string(a.body), `"headline":"The disk of the only voter`) {
+		if a := c.mustRequest(voter, "GET", wire.PathOverview+"?things=true", nil, 200); !strings.Contains(string(a.body), `"headline":"The disk of the only voter`) {
 			t.Errorf("got %s, want a headline that names the disk", a.body)
 		}
 		if !probeReturns(voter) {
