@@ -69,6 +69,7 @@
 //	certificates.go                 the lists of end records
 //	end_shares.go, end_declared.go  which end records a full list drops, and which it keeps
 //	flaps.go                        flap detection
+//	reach.go                        how far back each kind of history goes
 //	usage.go                        what each kind of record takes on disk and in memory
 //
 // Reads:

@@ -378,6 +378,8 @@ type Cluster struct {
 	Empty bool `json:"empty,omitempty"`
 	// Shortages has what the voters lack, the worst first. It is complete only if a leader responds.
 	Shortages []Shortage `json:"shortages,omitempty"`
+	// History says how far back each kind of history goes. It is nil if no leader responds.
+	History []Reach `json:"history,omitempty"`
 }
 
 // RulesBlocked names the nodes that must be upgraded or removed before the rules level can

@@ -42,6 +42,7 @@ func (n *Node) LocalCluster() (wire.Cluster, error) {
 		RulesLevel: n.store.Rules(),
 		Nodes:      []wire.Node{},
 		Shortages:  n.Shortages(),
+		History:    n.historyReach(),
 	}
 	n.store.View(func(r *registry.Replica, mono time.Duration) {
 		c.Revision, c.Protection = r.Revision(), toWireProtection(r.Holds(r.ClusterNow(mono)))
@@ -81,6 +82,19 @@ func (n *Node) findUnsafeNodes() map[string]incident.Finding {
 
 // Shortages returns what the cluster lacks, the worst first. A follower learns of other nodes some seconds late.
 func (n *Node) Shortages() []wire.Shortage { return n.space.Shortages() }
+
+// historyReach returns how far back the history goes, or nil unless this node serves as the leader.
+func (n *Node) historyReach() []wire.Reach {
+	if n.terms.Serving() == 0 {
+		return nil
+	}
+
+	var oldestIncident time.Duration
+	if ended := n.readIncidents().Ended; len(ended) > 0 {
+		oldestIncident = time.Since(ended[len(ended)-1].EndedAt.Time())
+	}
+	return n.space.Reach(n.cfg.Retention(), oldestIncident)
+}
 
 // leaderShortages is Shortages on the serving leader, and nil on other nodes.
 func (n *Node) leaderShortages() []wire.Shortage {

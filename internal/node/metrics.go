@@ -95,7 +95,7 @@ func (n *Node) registerGauges() error {
 	}
 	for _, c := range []prometheus.Collector{
 		telemetry.Cluster(n.clusterState), telemetry.Mail(n.View), n.metrics.services, n.metrics.locks, expiry, telemetry.FailingTasks(n.failing.List), telemetry.Incidents(n.readIncidents),
-		telemetry.Shortages(n.leaderShortages),
+		telemetry.Shortages(n.leaderShortages), telemetry.History(n.historyReach),
 		telemetry.Trouble{View: n.View, Incidents: n.readIncidents, Limit: n.cfg.ServiceMetrics, NameAll: n.cfg.MetricsNameAll},
 	} {
 		if err := n.cfg.Registry.Register(c); err != nil {

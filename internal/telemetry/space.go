@@ -29,3 +29,26 @@ func (read Shortages) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 }
+
+var (
+	historyReach    = describe("history_reach_seconds", "Age of the oldest kept record of each kind of history; 0 if there is none. Only the leader reports it.", "kind")
+	historyByBudget = describe("history_limited_by_budget", "1 if a voter's disk or memory, and no setting, limits that kind of history, else 0. Only the leader reports it.", "kind")
+)
+
+// History returns how far back the history goes, and is a collector of that.
+type History func() []wire.Reach
+
+// Describe implements prometheus.Collector.
+func (History) Describe(ch chan<- *prometheus.Desc) { send(ch, historyReach, historyByBudget) }
+
+// Collect implements prometheus.Collector.
+func (read History) Collect(ch chan<- prometheus.Metric) {
+	for _, r := range read() {
+		limited := 0
+		if r.ByBudget {
+			limited = 1
+		}
+		ch <- gauge(historyReach, float64(r.AgeMS)/1000, r.Kind)
+		ch <- gauge(historyByBudget, limited, r.Kind)
+	}
+}

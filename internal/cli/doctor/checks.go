@@ -55,6 +55,7 @@ func (e *examination) findings() []finding {
 		out = append(out, checkRulesHold(c)...)
 		out = append(out, e.checkVotes(c)...)
 		out = append(out, e.checkDisks(c)...)
+		out = append(out, checkHistory(c.History)...)
 		out = append(out, e.checkMembers(c)...)
 		out = append(out, checkJoin(c)...)
 		out = append(out, e.checkReceivers(c)...)

@@ -86,7 +86,7 @@ func (c *doctorCommand) examineCluster(cmd *cobra.Command, _ []string) error {
 		local = checkDataDir(c.dataDir)
 	}
 	findings := append(e.findings(), local...)
-	if err := c.printFindings(out, findings); err != nil {
+	if err := c.printFindings(out, findings, e.clusterView()); err != nil {
 		return err
 	}
 	if c.bundle.file != "" {
@@ -166,9 +166,13 @@ func (c *doctorCommand) reachedOverTLS(v *endpointReport) bool {
 	return v.hasSecret() && (c.CACert != "" || strings.HasPrefix(v.addr, "https://"))
 }
 
-func (c *doctorCommand) printFindings(w io.Writer, findings []finding) error {
+func (c *doctorCommand) printFindings(w io.Writer, findings []finding, view *wire.Cluster) error {
 	if c.WantsJSON() {
-		return render.PrintJSON(w, map[string]any{"findings": findings})
+		result := map[string]any{"findings": findings}
+		if view != nil && view.History != nil {
+			result["history"] = view.History
+		}
+		return render.PrintJSON(w, result)
 	}
 	for _, f := range findings {
 		fmt.Fprintf(w, "%-4s  %-12s  %s\n", f.Verdict, f.Check, render.Printable(f.Found))

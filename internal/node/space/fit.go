@@ -46,17 +46,24 @@ func (t *Tracker) nextRetention(configured registry.Retention) (change *registry
 	budgets := t.voterBudgets(s)
 	limits := fitHistory(budgets, s)
 
-	capacity := uint64(math.MaxUint64) // in the weight of tombstones
+	capacity := tombstoneCapacity(budgets, s, tombstoneWeight)
 	for _, b := range budgets {
-		l := s.loadOn(b)
-		isTight = isTight || l.total() > b.steady()/2
-		capacity = min(capacity, inWeight(b.steady(), tombstoneWeight, l.tombstones))
+		isTight = isTight || s.loadOn(b).total() > b.steady()/2
 	}
 
 	t.cfg.Store.View(func(r *registry.Replica, mono time.Duration) {
 		change = r.FitTombstones(mono, limits.retention(configured, r.Retention(), r.Rules()), capacity)
 	})
 	return change, isTight
+}
+
+// tombstoneCapacity returns the smallest steady capacity of the budgets, in the weight of tombstones.
+func tombstoneCapacity(budgets []voterBudget, s *state, weight uint64) uint64 {
+	capacity := uint64(math.MaxUint64)
+	for _, b := range budgets {
+		capacity = min(capacity, inWeight(b.steady(), weight, s.loadOn(b).tombstones))
+	}
+	return capacity
 }
 
 // inWeight lowers a capacity as far as records take more bytes than they weigh.

@@ -74,3 +74,14 @@ func (s *Store) oldestTombstones(yield func(*message) bool) {
 		}
 	}
 }
+
+// TombstoneShare returns the weight that the tombstones may have within a capacity in bytes.
+func (s *Store) TombstoneShare(capacity uint64) uint64 { return capacity / tombstoneShare }
+
+// OldestTombstone returns the cluster time at which the message of the oldest tombstone ended.
+func (s *Store) OldestTombstone() (ended uint64, some bool) {
+	for m := range s.oldestTombstones {
+		return m.until, true
+	}
+	return 0, false
+}

@@ -126,3 +126,12 @@ func (t *Table) setSighting(o *Owner, to lastSeen) {
 	}
 	t.relist(o)
 }
+
+// OldestSighting returns the cluster time of the oldest sighting, and the number of all.
+func (t *Table) OldestSighting() (at uint64, count int) {
+	o, some := t.sightings.all.Min()
+	if !some {
+		return 0, 0
+	}
+	return o.seen.cluster, t.sightings.all.Len()
+}
