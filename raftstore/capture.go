@@ -102,25 +102,21 @@ func (q *captureQueue) push(captures ...*capture) {
 	}
 }
 
-// takeBatch returns the oldest captures for writing, up to and including the first one
-// with a reader, or the one that reaches maxRecords unless that is 0. The caller must call
-// finishBatch afterwards.
-func (q *captureQueue) takeBatch(maxRecords int) []*capture {
+// takeBatch returns the oldest captures for writing; see batchLen. The caller holds the image's
+// writeLock, and must call finishBatch afterwards.
+func (q *captureQueue) takeBatch(maxPlaces int) []*capture {
+	q.mu.Lock()
+	list := q.list // its elements never change
+	q.mu.Unlock()
+	n := batchLen(list, maxPlaces)
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	n, records := 0, 0
-	for _, c := range q.list {
+	for _, c := range list[:n] {
 		q.bytes -= c.size
-		records += len(c.records)
-		n++
-
-		isFull := maxRecords > 0 && records >= maxRecords && !c.isPart
-		if c.reader != nil || isFull {
-			break
-		}
 	}
 	q.writing = n
-	return q.list[:n:n]
+	return list[:n:n]
 }
 
 // finishBatch removes the captures of the batch. If writing failed, they stay for the

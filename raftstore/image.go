@@ -24,7 +24,7 @@ import (
 // image is state.db, the durable image of the state machine. Changes are captured under
 // the lock of the state machine and queued. A flush writes the queue in order: one
 // transaction for all captures, or up to the next one that a snapshot or backup has to
-// read, or up to maxRecords.
+// read, or up to maxPlaces.
 type image struct {
 	path  string
 	disk  *watchdog.Watchdog
@@ -52,14 +52,9 @@ type image struct {
 	openCopies  openCopies
 	copyTimeout time.Duration // the constant copyTimeout, unless a test changes it
 
-	queue captureQueue
-	// maxRecords ends a transaction after the capture with which it has that many records; 0 is no limit.
-	maxRecords int
+	queue     captureQueue
+	maxPlaces int // that one transaction changes; see batchLen
 }
-
-// heapPerWrittenRecord is the heap in bytes that a transaction needs for a record that is alone on
-// its page, as after a message to each of many mailboxes: the decoded page, and its new version.
-const heapPerWrittenRecord = 8 << 10
 
 func newImage(path string, db *bolt.DB, mapping int64, head format.StateHead, disk *watchdog.Watchdog) *image {
 	m := &image{path: path, disk: disk, owner: head.FileOwner, db: db, mapping: mapping, copyTimeout: copyTimeout}
@@ -108,7 +103,7 @@ func (m *image) writeQueue() error {
 	m.writeLock.Lock()
 	defer m.writeLock.Unlock()
 	for {
-		batch := m.queue.takeBatch(m.maxRecords)
+		batch := m.queue.takeBatch(m.maxPlaces)
 		if len(batch) == 0 {
 			return nil
 		}

@@ -131,7 +131,7 @@ func newStore(cfg Config) *Store {
 	s.disk.Stuck = s.Stuck
 	s.disk.MayWait, s.disk.OnWaiting = s.IsSoleVoter, s.logDiskWait
 	s.disk.Interval = cfg.idlePeriod(watchdog.CheckEvery)
-	s.image.maxRecords = int(cfg.Memory.ForTransaction() / heapPerWrittenRecord)
+	s.image.maxPlaces = int(cfg.Memory.ForTransaction() / heapPerPlace)
 	s.log.LimitCache(cfg.cachedLogBytes())
 	s.log.LeadsIn = s.leaderships.leadsIn
 	s.log.OnAppend = s.progress.Notify

@@ -99,16 +99,3 @@ func TestBackupBeyondTheMemoryIsRefused(t *testing.T) {
 		}
 	}
 }
-
-func TestTransactionEndsAtItsLimitButNotInsideParts(t *testing.T) {
-	of := func(records int, isPart bool) *capture {
-		return &capture{records: make([]change, records), isPart: isPart}
-	}
-	for maxRecords, want := range map[int]int{0: 4, 5: 1, 15: 3} {
-		var q captureQueue
-		q.push(of(10, false), of(10, true), of(10, false), of(10, false))
-		if got := len(q.takeBatch(maxRecords)); got != want {
-			t.Errorf("at most %d records: got %d captures, want %d", maxRecords, got, want)
-		}
-	}
-}

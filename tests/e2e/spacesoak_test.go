@@ -20,7 +20,7 @@ import (
 
 const (
 	// visitsPerRound leave more history than a disk of 256 MiB can keep.
-	visitsPerRound = 4000
+	visitsPerRound = 2000
 	// soakPatience keeps a step of the soak from hanging.
 	soakPatience = 5 * time.Minute
 

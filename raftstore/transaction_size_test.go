@@ -1,0 +1,37 @@
+package raftstore
+
+import (
+	"testing"
+
+	"github.com/rollcall/rollcall/registry"
+)
+
+func TestTransactionEndsAtItsLimitOfPlaces(t *testing.T) {
+	var offset byte
+	toTenMailboxes := func(first byte) *capture {
+		c := new(capture)
+		offset++
+		for i := range byte(10) {
+			key := registry.BodyKey{7: first + i, 15: offset}
+			c.addChange(registry.KindMessage, key[:], nil)
+		}
+		return c
+	}
+	part := toTenMailboxes(10)
+	part.isPart = true
+
+	for name, c := range map[string]struct {
+		second          *capture
+		maxPlaces, want int
+	}{
+		"no limit":           {second: toTenMailboxes(10), maxPlaces: 0, want: 4},
+		"other mailboxes":    {second: toTenMailboxes(10), maxPlaces: 15, want: 2},
+		"the same mailboxes": {second: toTenMailboxes(0), maxPlaces: 15, want: 4},
+		"a part of history":  {second: part, maxPlaces: 15, want: 3},
+	} {
+		list := []*capture{toTenMailboxes(0), c.second, toTenMailboxes(0), toTenMailboxes(0)}
+		if got := batchLen(list, c.maxPlaces); got != c.want {
+			t.Errorf("%s: got %d captures, want %d", name, got, c.want)
+		}
+	}
+}
