@@ -118,7 +118,7 @@ func TestPruningSparesARepeatedDismissal(t *testing.T) {
 	seen := p.Snapshot().Open
 	p.playAll("fail web-2")
 	p.MustApply(ledger.Dismiss(wire.Dismissal{}, seen...)) // too late
-	prune := p.Source.Stored().Prune(time.Hour, wire.Time(p.Wall))
+	prune := p.Source.Stored().Prune(time.Hour, ledger.AmpleSpace, wire.Time(p.Wall))
 	p.MustApply(ledger.Dismiss(wire.Dismissal{}, p.Source.Stored().Open...))
 	p.CommitAfter(0, prune)
 	p.playAll("1s; open:")
@@ -215,5 +215,19 @@ func BenchmarkMassDeath(b *testing.B) {
 			b.ReportMetric(float64(open), "incidents")
 			b.ReportMetric(float64(commits), "commits")
 		})
+	}
+}
+
+func TestOldestEndedIncidentGivesWayToALackOfSpace(t *testing.T) {
+	p := newPlayer(t, "up web-1 web-2; 1m; fail web-1; 1m; dismiss; 1m; fail web-2; 1m; dismiss; 1m")
+	all := p.Replica.Usage().Incidents
+	if all.Disk == 0 || p.Source.Stored().Prune(time.Hour, all, wire.Time(p.Wall)) != nil {
+		t.Fatalf("got a history of %+v that is pruned although it fits, want it kept", all)
+	}
+
+	all.Memory--
+	p.MustApply(p.Source.Stored().Prune(time.Hour, all, wire.Time(p.Wall)))
+	if got := p.Replica.Usage().Incidents; got.Memory == 0 || got.Memory > all.Memory {
+		t.Errorf("got a history of %+v, want a part of %+v", got, all)
 	}
 }

@@ -316,9 +316,10 @@ func (n *Node) openIncidents() error {
 	n.incidents = evaluator.NewSource(n.View, n.cfg.IncidentRetention)
 	n.evaluator = evaluator.NewLeader(evaluator.Config{
 		Source: n.incidents, Term: n.terms.Serving, Commit: n.commit, Nodes: n.watchedNodes, Failing: &n.failing, MaxPingTTL: n.cfg.MaxPingTTL,
-		Receivers: func() map[string]incident.Finding { return n.receivers.Troubles() },
-		Record:    n.Record,
-		Logger:    n.log,
+		Receivers:    func() map[string]incident.Finding { return n.receivers.Troubles() },
+		Record:       n.Record,
+		HistorySpace: n.space.ForIncidents,
+		Logger:       n.log,
 		NodeSources: []evaluator.NodeSource{
 			{Name: wire.SourceSpace, Findings: func() map[string]incident.Finding { return incident.SpaceFindings(n.space.Shortages()) }},
 			{Name: wire.SourceBootstrap, Findings: n.findUnsafeNodes},

@@ -56,6 +56,8 @@ type Config struct {
 	// NodeSources state what else is wrong with the nodes. Logger gets their findings, and is required with them.
 	NodeSources []NodeSource
 	Logger      *slog.Logger
+	// HistorySpace returns the footprint that the ended incidents may have. It may be nil.
+	HistorySpace func() registry.Footprint
 	// Record returns a durable record, such as the body of a message. Without it, mail has no incidents.
 	Record     func(kind registry.Kind, key []byte) (value []byte, found bool, err error)
 	Failing    *failing.Tasks
@@ -292,7 +294,12 @@ func (l *Leader) prune(ctx context.Context) {
 	if time.Since(l.prunedAt) < pruneEvery {
 		return
 	}
-	if c := l.cfg.Source.records.Read().Prune(l.cfg.Source.retention, l.follower.wall); c != nil {
+
+	space := ledger.AmpleSpace
+	if l.cfg.HistorySpace != nil {
+		space = l.cfg.HistorySpace()
+	}
+	if c := l.cfg.Source.records.Read().Prune(l.cfg.Source.retention, space, l.follower.wall); c != nil {
 		_, err := l.cfg.Commit(ctx, c)
 		l.cfg.Failing.Report(evaluation, err)
 		return

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"math"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -29,9 +30,12 @@ type usage struct{ count, bytes int }
 // recentHistory is for how long an ended warning ranks with the critical incidents, so that receivers hear of its end.
 const recentHistory = 24 * time.Hour
 
+// AmpleSpace is a footprint that does not limit the history.
+var AmpleSpace = registry.Footprint{Disk: math.MaxUint64, Memory: math.MaxUint64}
+
 // excess returns the entries of a history, the latest end first, that are beyond its limits.
-func excess(history []entry[*incident.Incident], retention time.Duration, now wire.Time) (beyond []entry[*incident.Incident]) {
-	limit := historyLimit{oldest: now - wire.Time(retention.Milliseconds()), perNS: map[string]usage{}}
+func excess(history []entry[*incident.Incident], retention time.Duration, space registry.Footprint, now wire.Time) (beyond []entry[*incident.Incident]) {
+	limit := historyLimit{oldest: now - wire.Time(retention.Milliseconds()), space: space, perNS: map[string]usage{}}
 	for _, first := range [...]bool{true, false} {
 		for _, e := range history {
 			keeps := e.value.Severity() == wire.SeverityCritical || e.value.EndedAt > now-wire.Time(recentHistory.Milliseconds())
@@ -46,6 +50,7 @@ func excess(history []entry[*incident.Incident], retention time.Duration, now wi
 // historyLimit counts the entries that stay.
 type historyLimit struct {
 	oldest wire.Time
+	space  registry.Footprint
 	all    usage
 	perNS  map[string]usage
 }
@@ -60,15 +65,18 @@ func (h *historyLimit) exceeds(e entry[*incident.Incident]) bool {
 		h.all.count >= share*MaxHistory || h.all.bytes+size > share*MaxHistoryBytes {
 		return true
 	}
+	if all := registry.TableFootprint(h.all.count+1, h.all.bytes+size); all.Disk > h.space.Disk || all.Memory > h.space.Memory {
+		return true
+	}
 	h.all, h.perNS[e.value.NS] = usage{h.all.count + 1, h.all.bytes + size}, usage{ns.count + 1, ns.bytes + size}
 	return false
 }
 
-// Prune returns a command that deletes what is no longer needed, or nil: history beyond its limits,
+// Prune returns a command that deletes what is no longer needed, or nil: history beyond its limits or its space,
 // silences and startups that are over, and dismissals that the leader has carried out.
-func (s *Snapshot) Prune(retention time.Duration, now wire.Time) *registry.WriteIncidents {
+func (s *Snapshot) Prune(retention time.Duration, space registry.Footprint, now wire.Time) *registry.WriteIncidents {
 	c := new(registry.WriteIncidents)
-	beyond := excess(s.history, retention, now)
+	beyond := excess(s.history, retention, space, now)
 	beyond = beyond[:min(len(beyond), maxPruned)]
 	for _, e := range beyond {
 		c.Records = append(c.Records, record{Key: e.Key})

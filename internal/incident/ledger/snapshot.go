@@ -59,7 +59,7 @@ func NewSnapshot(records []*incident.Incident, retention time.Duration, now wire
 	}
 	sorting.Func(s.history, func(a, b entry[*incident.Incident]) int { return compareEnds(a.value, b.value) })
 	beyond := map[*incident.Incident]bool{}
-	for _, e := range excess(s.history, retention, now) {
+	for _, e := range excess(s.history, retention, AmpleSpace, now) {
 		beyond[e.value] = true
 	}
 	s.history = slices.DeleteFunc(s.history, func(e entry[*incident.Incident]) bool { return beyond[e.value] })

@@ -1,0 +1,110 @@
+package space
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/memory"
+	"github.com/rollcall/rollcall/registry"
+)
+
+const mib = 1 << 20
+
+func diskOf(capacity uint64) []voterBudget {
+	node := nodeSpace{Server: "n1/1", budget: budget{Limit: capacity / 4 * 5, Capacity: capacity, SteadyCapacity: capacity, Size: 6 * capacity}}
+	return node.budgets()
+}
+
+func listOf(bytes uint64) registry.HistoryList {
+	return registry.HistoryList{Footprint: registry.Footprint{Disk: bytes}, Count: int(bytes / 1024), Weight: bytes}
+}
+
+func TestRoomyMachineKeepsTheConfiguredLimits(t *testing.T) {
+	s := &state{Usage: registry.Usage{Events: listOf(64 * mib), Sightings: listOf(10 * mib)}}
+	s.Sightings.Count *= 8
+	configured := registry.Retention{EventMax: 7}
+
+	if got := fitHistory(diskOf(4096*mib), s).retention(configured, configured, registry.LatestRules); got != configured {
+		t.Errorf("got %+v, want %+v", got, configured)
+	}
+}
+
+func TestLongListsGiveWayBeforeShortOnes(t *testing.T) {
+	s := &state{Usage: registry.Usage{Events: listOf(60 * mib), Sightings: listOf(2 * mib)}}
+	s.Ends[0] = listOf(90 * mib)
+
+	if got := fairShare(s, onDisk, 30*mib); got != 14*mib {
+		t.Errorf("got a share of %d bytes, want 14 MiB", got)
+	}
+}
+
+func TestEndedIncidentsGiveWayLast(t *testing.T) {
+	b := diskOf(160 * mib)[0] // with a floor of 10 MiB
+	for _, tt := range []struct{ mail, history, incidents uint64 }{{0, 90, 110}, {80, 10, 30}, {90, 10, 20}, {150, 10, 10}} {
+		l := load{mail: tt.mail * mib, history: 90 * mib, incidents: 30 * mib}
+		if history, incidents := b.forHistory(l)/mib, b.forIncidents(l)/mib; history != tt.history || incidents != tt.incidents {
+			t.Errorf("with %d MiB of mail: got %d MiB for history and %d for incidents, want %d and %d", tt.mail, history, incidents, tt.history, tt.incidents)
+		}
+	}
+}
+
+func TestShortageWarnsEarlyAndDoesNotFlap(t *testing.T) {
+	const none = "none"
+	var tracker Tracker
+	for _, step := range []struct {
+		mail uint64 // in MiB
+		want string // Refuses
+	}{{70, none}, {74, ""}, {72, ""}, {60, none}, {94, wire.RefusesMail}, {92, wire.RefusesMail}, {85, ""}, {92, ""}} {
+		s := &state{Usage: registry.Usage{Mail: registry.Footprint{Disk: step.mail * mib}, Events: listOf(20 * mib)}}
+		tracker.updateShortages(diskOf(100*mib), s, registry.MailTotals{LimitBytes: 4096 * mib})
+
+		got := none
+		if list := tracker.Shortages(); len(list) > 0 {
+			got = list[0].Refuses
+		}
+		if got != step.want {
+			t.Errorf("with %d MiB of mail: got %q, want %q", step.mail, got, step.want)
+		}
+	}
+}
+
+func TestMailBytesIsAShortage(t *testing.T) {
+	for used, want := range map[uint64]degree{70 * mib: ample, 90 * mib: warned, 100*mib - 60_000: refusesMail} {
+		if got := degreeOfMail(used, 100*mib); got != want {
+			t.Errorf("with %d bytes: got degree %d, want %d", used, got, want)
+		}
+	}
+}
+
+func TestOtherMemoryLowersTheBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit, estimate = memory.Limit(1000 * mib), 100 * mib
+		var heap Heap
+		meter := memoryMeter{limit: limit, read: func() Heap { return heap }}
+		collect := func(other uint64) *budget {
+			heap = Heap{Cycle: heap.Cycle + 1, Live: estimate + other}
+			meter.note(estimate)
+			return meter.budget()
+		}
+
+		whole := *collect(20 * mib)
+		if got := collect(400 * mib); whole.Limit != limit.ForState() || got.Limit != whole.Limit {
+			t.Errorf("after one burst: got the limits %d and %d, want %d", whole.Limit, got.Limit, limit.ForState())
+		}
+
+		collect(400 * mib)
+		if got := collect(400 * mib); got.Limit >= whole.Limit || got.SteadyCapacity != whole.Capacity {
+			t.Errorf("under a lasting load: got %+v, want a lower limit and the same steady capacity as %+v", got, whole)
+		}
+
+		time.Sleep(11 * time.Minute)
+		collect(400 * mib)
+		time.Sleep(11 * time.Minute)
+		b := voterBudget{collect(400 * mib), inMemory, &nodeSpace{}}
+		if got := b.describe(load{leases: estimate}, ""); b.SteadyCapacity != b.Capacity || got.TakenBy != wire.TakenByOtherMemory {
+			t.Errorf("later: got %+v and %+v, want a lower steady capacity because of other memory", b.budget, got)
+		}
+	})
+}

@@ -1,0 +1,208 @@
+package registry
+
+import (
+	"fmt"
+	"runtime"
+	"strings"
+	"testing"
+)
+
+func (u *Usage) total() Footprint {
+	sum := u.Leases.Plus(u.Mail, u.Tombstones, u.Incidents)
+	for _, list := range u.Lists() {
+		sum = sum.Plus(list.Footprint)
+	}
+	return sum
+}
+
+func liveHeap() uint64 {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&stats)
+	return stats.HeapAlloc
+}
+
+// inBatches applies n commands.
+func (b *bench) inBatches(n int, command func(i int) Command) {
+	const batch = 20
+	for from := 0; from < n; from += batch {
+		var commands []Command
+		for i := from; i < min(n, from+batch); i++ {
+			commands = append(commands, command(i))
+		}
+		for _, r := range b.entry(commands...).Results {
+			if r.Code != OK {
+				b.t.Fatalf("%T: got %v, want OK", commands[0], r.Code)
+			}
+		}
+	}
+}
+
+func longID(kind string, i int) string { return fmt.Sprintf("%s-%030d", kind, i) }
+
+func visitor(i, metaBytes int) *Grant {
+	meta := []Pair{{"name", longID("name", i)}, {"picture", strings.Repeat("p", metaBytes)}}
+	return &Grant{NS: "ns", ID: longID("tab", i), TTL: 10_000, Spec: Spec{Owner: longID("user", i), Service: "lobby", Meta: meta}}
+}
+
+func (b *bench) visit(visitors, metaBytes int) {
+	b.inBatches(2*visitors, func(i int) Command {
+		if i%2 == 0 {
+			return visitor(i, metaBytes)
+		}
+		return &Evict{NS: "ns", ID: longID("tab", i-1)}
+	})
+}
+
+func (b *bench) sendToRoom(members, messages int) {
+	b.inBatches(members, func(i int) Command { return visitor(i, 0) })
+	b.inBatches(messages, func(i int) Command {
+		return &Deliver{NS: "ns", Service: "lobby", Message: messageID(i), TTL: 3_600_000, Body: Body{Data: []byte("hello")}}
+	})
+}
+
+func (b *bench) sendToMailboxes(mailboxes, messages int) {
+	b.inBatches(messages, func(i int) Command {
+		send := newSend(i)
+		send.ID = longID("box", i%mailboxes)
+		return send
+	})
+}
+
+func (b *bench) ackAll(kind string, mailboxes int) {
+	b.inBatches(mailboxes, func(i int) Command { return &DeleteMail{NS: "ns", Mailbox: longID(kind, i)} })
+}
+
+// usageLoads fill a state with one kind of record each.
+var usageLoads = map[string]func(b *bench){
+	"instances": func(b *bench) {
+		b.inBatches(10_000, func(i int) Command {
+			spec := Spec{Service: fmt.Sprint("web", i%50), Address: "10.0.0.1", Tags: []string{"a", "b"}, Meta: []Pair{{"host", longID("host", i)}}}
+			return &Grant{NS: "ns", ID: longID("web", i), TTL: 10_000, Spec: spec}
+		})
+	},
+	"people": func(b *bench) { b.inBatches(5000, func(i int) Command { return visitor(i, 100) }) },
+	"memberships": func(b *bench) {
+		b.inBatches(3000, func(i int) Command {
+			device := visitor(i, 0)
+			room := Grant{NS: "ns", ID: longID("room", i), Spec: Spec{Owner: device.Spec.Owner, Service: fmt.Sprint("room", i/10)}}
+			return &Join{Device: *device, Rooms: GrantBatch{[]Grant{room}}}
+		})
+	},
+	"locks": func(b *bench) {
+		b.inBatches(5000, func(i int) Command {
+			return &Contend{Grant: Grant{NS: "ns", ID: longID("lock", i) + ":a", TTL: 10_000}, Limit: 1}
+		})
+	},
+	"visits":       func(b *bench) { b.visit(5000, 100) },
+	"large visits": func(b *bench) { b.visit(200, 17_000) },
+	"messages":     func(b *bench) { b.sendToMailboxes(100, 30_000) },
+	"mailboxes":    func(b *bench) { b.sendToMailboxes(5000, 5000) },
+	"copies":       func(b *bench) { b.sendToRoom(100, 400) },
+	"owners' mail": func(b *bench) {
+		b.inBatches(100, func(i int) Command { return visitor(i, 0) })
+		b.inBatches(10_000, func(i int) Command {
+			return &Deliver{NS: "ns", Owner: longID("user", i%100), Message: messageID(i), TTL: 3_600_000, Body: Body{Data: []byte("hello")}}
+		})
+	},
+	"tombstones": func(b *bench) {
+		b.sendToMailboxes(100, 30_000)
+		b.ackAll("box", 100)
+	},
+}
+
+func TestUsageMatchesTheHeap(t *testing.T) {
+	for name, fill := range usageLoads {
+		t.Run(name, func(t *testing.T) {
+			b := newBenchAt(t, &SetRules{Level: LatestRules})
+			before := liveHeap()
+			fill(b)
+
+			const pageOverhead = 20 // of a record in state.db
+			var stored int
+			b.r.Flush(func(_ Kind, key, value []byte) {
+				if value != nil {
+					stored += len(key) + len(value) + pageOverhead
+				}
+			})
+			heap := liveHeap() - before
+			usage := b.r.Usage()
+
+			ofHeap := float64(usage.total().Memory) / float64(heap)
+			ofDisk := float64(usage.total().Disk) / float64(stored)
+			t.Logf("the estimate is %.2f of the heap (%d bytes), and %.2f of the records (%d bytes)", ofHeap, heap, ofDisk, stored)
+			if ofHeap < 0.9 || ofHeap > 1.35 {
+				t.Errorf("got an estimate of %.2f times the heap, want 0.9 to 1.35", ofHeap)
+			}
+			if ofDisk < 0.9 || ofDisk > 1.35 {
+				t.Errorf("got an estimate of %.2f times the records, want 0.9 to 1.35", ofDisk)
+			}
+		})
+	}
+}
+
+func TestUsageReturnsToZero(t *testing.T) {
+	b := newBenchAt(t, &SetRules{Level: LatestRules})
+	b.sendToRoom(10, 10)
+	b.entry(&Deliver{NS: "ns", Owner: longID("user", 1), Message: messageID(99), TTL: 1000, Body: Body{Data: []byte("hello")}})
+	b.entry(&Patch{NS: "ns", ID: longID("tab", 1), Epoch: b.r.EpochOf("ns", longID("tab", 1)), Meta: &[]Pair{{"a", "b"}}})
+	b.ackAll("tab", 10)
+	b.inBatches(10, func(i int) Command { return &Evict{NS: "ns", ID: longID("tab", i)} })
+
+	if u := b.r.Usage(); u.Leases != (Footprint{}) || u.Mail != (Footprint{}) {
+		t.Errorf("got %+v of leases and %+v of mail, want none", u.Leases, u.Mail)
+	}
+}
+
+func TestBudgetLimitsTrimInStepsAndSurviveALoad(t *testing.T) {
+	b := newBenchAt(t, &SetRules{Level: LatestRules})
+	b.visit(3*forgetFloor, 100)
+	limits := Retention{CertificateBytes: 50_000, Sightings: 10}
+	b.entry(&Serve{Term: 1, ClusterID: "c", Retention: limits})
+
+	entries := 1
+	for ; b.r.Overdue(b.mono) && entries < 10; entries++ {
+		b.entry(&Check{})
+	}
+	u := b.r.Usage()
+	if ends := u.Ends[plainEnds].Weight; entries != 3 || u.Sightings.Count != 10 || ends > 50_000 || ends < 49_000 {
+		t.Errorf("after %d entries: got %d sightings and %d bytes of end records, want 3 entries, 10 and 50,000", entries, u.Sightings.Count, ends)
+	}
+
+	digest := b.r.Digest()
+	b.reload()
+	if b.r.Retention() != limits || b.r.Digest() != digest || b.r.Usage() != u {
+		t.Errorf("after a load: got %+v and %+v, want %+v and %+v with the same digest", b.r.Retention(), b.r.Usage(), limits, u)
+	}
+}
+
+func TestBudgetLimitsNeedTheirLevel(t *testing.T) {
+	b := newBenchAt(t, &SetRules{Level: BudgetRules - 1})
+	b.wantCode(RulesTooOld, &Serve{Term: 1, ClusterID: "c", Retention: Retention{Sightings: 10}})
+	b.wantCode(RulesTooOld, &Serve{Term: 1, ClusterID: "c", Retention: Retention{CertificateBytes: 10}})
+}
+
+func TestOnlyAConsiderablyLargerLeaseCountsAsGrowth(t *testing.T) {
+	b := newBenchAt(t, &SetRules{Level: LatestRules})
+	b.entry(visitor(1, 1000))
+	large := strings.Repeat("x", 1000)
+
+	for name, tt := range map[string]struct {
+		patch Patch
+		want  bool
+	}{
+		"a drain":          {Patch{State: new(Draining)}, false},
+		"a small key":      {Patch{Merge: &MetaMerge{Set: []Pair{{"typing", "yes"}}}}, false},
+		"another value":    {Patch{Merge: &MetaMerge{Set: []Pair{{"picture", large}}}}, false},
+		"a key for a key":  {Patch{Merge: &MetaMerge{Set: []Pair{{"photo", large}}, Remove: []string{"picture"}}}, false},
+		"a large key":      {Patch{Merge: &MetaMerge{Set: []Pair{{"photo", large}}}}, true},
+		"twice the meta":   {Patch{Meta: &[]Pair{{"a", large}, {"b", large}}}, true},
+		"a long tag added": {Patch{Tags: &[]string{large}}, true},
+	} {
+		tt.patch.NS = "ns"
+		tt.patch.ID = longID("tab", 1)
+		if got := b.r.Enlarges(&tt.patch); got != tt.want {
+			t.Errorf("%s: got %t, want %t", name, got, tt.want)
+		}
+	}
+}
