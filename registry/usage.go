@@ -41,7 +41,7 @@ var (
 	perEvent     = Footprint{Disk: 32, Memory: 48}
 	perEnd       = Footprint{Disk: 90, Memory: 520}
 	perChild     = Footprint{Memory: 110}
-	perLock      = Footprint{Disk: 40, Memory: 500}
+	perLock      = Footprint{Memory: 400}
 	perTableItem = Footprint{Disk: 60, Memory: 400}
 )
 

@@ -55,18 +55,17 @@ const spaceMargin = 1 << 30
 
 var errNoSpace = errors.New("free some space, or lower backup-keep")
 
-// checkSpace refuses a backup that would fill its disk, or bring the data directory close to
-// the 5 % below which a node refuses writes. Device numbers cannot tell whether the two
-// directories share their space, since volumes can share a pool. So the 5 % are reserved
-// unless the data directory could spare the whole backup.
+// checkSpace refuses a backup that would fill its disk, or take the space that the data directory needs for
+// one more copy of the state. Device numbers cannot tell whether the two directories share their space,
+// since volumes can share a pool. So that space is reserved unless the data directory could spare the backup.
 func (s *Scheduler) checkSpace(bytes uint64) error {
 	free, size, err := s.cfg.Space(s.cfg.Dir)
 	if err != nil || size == 0 {
 		return nil //nolint:nilerr // the space is unknown: the write fails if it runs out
 	}
 	reserve := min(size/20, spaceMargin)
-	if dataFree, dataSize, err := s.cfg.Space(s.cfg.DataDir); err == nil && dataFree < bytes+reserve+dataSize/20 {
-		reserve += min(size, dataSize) / 20
+	if dataFree, _, err := s.cfg.Space(s.cfg.DataDir); err == nil && dataFree < 2*bytes+reserve {
+		reserve += bytes
 	}
 	if free < bytes+reserve {
 		return fmt.Errorf("the backup needs %s, and the disk has %s free, of which %s must stay free: %w",

@@ -130,7 +130,8 @@ func TestBackupLeavesTheSpaceThatTheNodeNeeds(t *testing.T) {
 		fits         bool
 	}{
 		{"one large disk with 7 % free", space{280_000, 4_000_000}, space{280_000, 4_000_000}, true},
-		{"one large disk close to 5 %", space{201_000, 4_000_000}, space{201_000, 4_000_000}, false},
+		{"one large disk with 1 % free", space{40_000, 4_000_000}, space{40_000, 4_000_000}, true},
+		{"one large disk, nearly full", space{1200, 4_000_000}, space{1200, 4_000_000}, false},
 		{"one small disk", space{300, 2000}, space{300, 2000}, true},
 		{"one small disk, fuller", space{299, 2000}, space{299, 2000}, false},
 		{"its own disk with 2 % free", space{2000, 100_000}, space{50_000, 100_000}, true},

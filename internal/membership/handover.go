@@ -25,10 +25,10 @@ type Disk uint8
 // A higher value is a worse state.
 const (
 	DiskUnknown Disk = iota // the server has not reported it
-	DiskHasRoom             // writes take between 50 and 200 ms, and more than 5 % is free
-	DiskFast                // writes take 50 ms or less, and more than 5 % is free
+	DiskHasRoom             // writes take between 50 and 200 ms, and it has free space
+	DiskFast                // writes take 50 ms or less, and it has free space
 	DiskSlow                // writes take more than 200 ms
-	DiskFull                // less than 5 % is free
+	DiskFull                // it is nearly full
 )
 
 // StillLeadingError says why a leader was asked to hand over and did not. errors.Is

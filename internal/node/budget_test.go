@@ -80,14 +80,28 @@ func (c *cluster) wantWords(got string, want ...string) {
 	}
 }
 
+// startAtRules starts a cluster of three nodes that know a rules level, and returns the leader.
+func (c *cluster) startAtRules(level int) *runningNode {
+	c.allowPreviousRules()
+	for i := 1; i <= 3; i++ {
+		c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3, Network: olderNetwork{c.peers.Host(testHost(i)), level}})
+	}
+	c.awaitReady()
+
+	leader := c.awaitLeader()
+	if got := int(leader.store.Rules()); got != level {
+		c.t.Fatalf("got the rules level %d, want %d", got, level)
+	}
+	return leader
+}
+
 func TestHistoryGivesWayToMailAndGrowsBack(t *testing.T) {
-	for name, rules := range map[string]uint32{"latest rules": 0, "previous rules": registry.BudgetRules - 1} {
+	for name, rules := range map[string]int{"latest rules": registry.LatestRules, "previous rules": registry.BudgetRules - 1} {
 		t.Run(name, func(t *testing.T) {
 			runInBubble(t, func(c *cluster) {
-				r := c.startNodeWith("n1", testHost(1), config.Config{BootstrapExpect: 1}, options{rules: rules})
+				r := c.startAtRules(rules)
 				r.diskSize.Store(smallDiskSize)
-				c.awaitReady()
-				sleep(6 * time.Second)
+				sleep(11 * time.Second)
 				disk, _ := r.store.StateSpace()
 
 				c.receiveVisits(12)
@@ -152,7 +166,7 @@ func TestMemoryRefusesMailAndThenGrants(t *testing.T) {
 		patch := &registry.Patch{NS: "default", ID: "held", Epoch: held.Epoch, State: new(registry.Draining)}
 		c.mustCommit(via, patch)
 		patch.Meta = &[]registry.Pair{{Key: "k", Value: strings.Repeat("m", 500)}}
-		if _, err := via.commit(t.Context(), patch); err == nil {
+		if _, err := via.commit(c.t.Context(), patch); err == nil {
 			t.Error("a patch that enlarges a lease: got no error, want a refusal")
 		}
 
@@ -175,7 +189,7 @@ func TestStoppedVoterStillLimitsMailUnderANewLeader(t *testing.T) {
 		sleep(6 * time.Second)
 		c.killNode(c.nodes["n3"])
 		sleep(spaceSeen)
-		c.must(c.awaitLeader().Transfer(t.Context(), ""))
+		c.must(c.awaitLeader().Transfer(c.t.Context(), ""))
 
 		c.wantWords(c.fillRoom(c.awaitLeader()), "the memory of n3")
 		c.grantLease(c.awaitLeader(), "a", time.Hour)

@@ -4,14 +4,14 @@ import "github.com/rollcall/rollcall/registry/internal/core"
 
 // The footprints without bodies. TestUsageMatchesTheHeap in package registry checks them.
 var (
-	perMessage   = core.Footprint{Disk: 120, Memory: 110}
+	perMessage   = core.Footprint{Disk: 80, Memory: 110}
 	perCopy      = core.Footprint{Disk: 16, Memory: 16} // in addition
-	perBody      = core.Footprint{Disk: 70}
+	perBody      = core.Footprint{Disk: 50}
 	perShare     = core.Footprint{Memory: 50}
 	perReceipt   = core.Footprint{Disk: 20, Memory: 80}
 	perSender    = core.Footprint{Memory: 300}
-	perTombstone = core.Footprint{Disk: 100, Memory: 100}
-	perMailbox   = core.Footprint{Disk: 120, Memory: 480}
+	perTombstone = core.Footprint{Disk: 80, Memory: 100}
+	perMailbox   = core.Footprint{Disk: 80, Memory: 480}
 	perGap       = core.Footprint{Disk: 70, Memory: 80}
 )
 
