@@ -66,6 +66,8 @@ type StateSpace struct {
 
 	// Used is the size of state.db without its free pages, and with the changes that wait for it.
 	Used uint64
+	// Written is Used without those changes.
+	Written uint64
 	// Limit is the size up to which the disk has space for the state, its log, its snapshot and one more
 	// copy, which is a compaction or the next snapshot. It is never 0.
 	Limit uint64
@@ -87,7 +89,8 @@ func (s *Store) StateSpace() (space StateSpace, ok bool) {
 	if last := s.space.last.Load(); last != nil {
 		space = *last
 	}
-	space.Used = s.image.live.Load() + s.image.queue.unwritten()
+	space.Written = s.image.live.Load()
+	space.Used = space.Written + s.image.queue.unwritten()
 	if !s.space.logOvergrown.Load() {
 		space.Allowance = diskSize(space.Size).slack()
 	}
@@ -96,7 +99,7 @@ func (s *Store) StateSpace() (space StateSpace, ok bool) {
 
 // measuredSpace is the last measurement of the disk.
 type measuredSpace struct {
-	last         atomic.Pointer[StateSpace] // without Used and Allowance; nil before the first one
+	last         atomic.Pointer[StateSpace] // without Used, Written and Allowance; nil before the first one
 	snapshot     atomic.Uint64              // size of the snapshot
 	logOvergrown atomic.Bool                // the log is far larger than snapshots would leave it
 	steady       steady.Capacity

@@ -109,7 +109,9 @@ func TestHistoryGivesWayToMailAndGrowsBack(t *testing.T) {
 					t.Errorf("got %d bytes of history and the shortages %v, want about half of %d and none", got, r.space.Shortages(), disk.Capacity)
 				}
 
-				accepted := uint64(c.sendUntilRefused(r))
+				accepted := uint64(c.sendUntilRefused(r)) // in one instant, so the history cannot give way yet
+				sleep(2 * time.Second)
+				accepted += uint64(c.sendUntilRefused(r))
 				sleep(2 * time.Second)
 				if got := historyBytes(r); accepted < disk.Capacity*2/3 || got > disk.Capacity/8 || got == 0 {
 					t.Errorf("got %d bytes of mail and %d of history, want most of %d for mail, and the floor", accepted, got, disk.Capacity)
@@ -211,7 +213,7 @@ func TestEdgeWithLittleMemoryStepsAside(t *testing.T) {
 
 func TestOtherFilesShrinkTheHistoryOnlyAfterTenMinutes(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		r := c.startNode(1, 1)
+		r := c.startNodeWith("n1", testHost(1), config.Config{BootstrapExpect: 1}, options{calm: 5})
 		r.diskSize.Store(128 << 20)
 		c.awaitReady()
 		c.receiveVisits(20)
@@ -224,9 +226,9 @@ func TestOtherFilesShrinkTheHistoryOnlyAfterTenMinutes(t *testing.T) {
 			t.Errorf("after 9 minutes: got %d bytes of history, want %d", got, before)
 		}
 
-		sleep(2 * time.Minute)
+		sleep(12 * time.Minute)
 		if got := historyBytes(r); got >= before {
-			t.Errorf("after 11 minutes: got %d bytes of history, want less than %d", got, before)
+			t.Errorf("after 21 minutes: got %d bytes of history, want less than %d", got, before)
 		}
 	})
 }

@@ -53,7 +53,7 @@ const (
 	// incidents keep as much again.
 	floorShare = 16
 	maxFloor   = 16 << 20
-	// tombstoneShare is the part of the steady capacity that tombstones get.
+	// tombstoneShare is the part of the steady capacity that tombstones get in any case.
 	tombstoneShare = 8
 )
 
@@ -64,6 +64,8 @@ func (b *budget) floor() uint64 { return min(b.steady()/floorShare, maxFloor) }
 
 // load is the state as one budget counts it, in bytes.
 type load struct {
+	side side
+
 	leases, mail, tombstones, history, incidents, waste uint64
 
 	measured uint64 // all of it, or 0 if only the estimate is known
@@ -91,10 +93,20 @@ func (b *budget) leftForMail(l load) int64 {
 // takesLeases reports whether the state is below the limit, if there is one.
 func (b *budget) takesLeases(l load) bool { return b.Limit == 0 || b.essential(l) < b.Limit }
 
+// forTombstones returns how large the tombstones may be. Memory is far smaller than a disk, so there they
+// also get what leases and mail leave of half the capacity.
+func (b *budget) forTombstones(l load) uint64 {
+	share := b.steady() / tombstoneShare
+	if l.side == onDisk {
+		return share
+	}
+	return max(share, subOrZero(b.steady()/2, l.leases+l.mail))
+}
+
 // spare returns what is left for the history and the ended incidents. They fill the state only up to
 // three quarters of the capacity, so that a burst of mail or leases finds free space.
 func (b *budget) spare(l load) uint64 {
-	return subOrZero(b.steady()/4*3, l.leases+l.mail+min(l.tombstones, b.steady()/tombstoneShare)+l.waste)
+	return subOrZero(b.steady()/4*3, l.leases+l.mail+min(l.tombstones, b.forTombstones(l))+l.waste)
 }
 
 // forHistory returns how large the history may be. It gives way before the ended incidents do.

@@ -57,11 +57,12 @@ func (t *Tracker) nextRetention(configured registry.Retention) (change *registry
 	return change, isTight
 }
 
-// tombstoneCapacity returns the smallest steady capacity of the budgets, in the weight of tombstones.
+// tombstoneCapacity returns the capacity of which tombstones get their share, in their weight.
 func tombstoneCapacity(budgets []voterBudget, s *state, weight uint64) uint64 {
 	capacity := uint64(math.MaxUint64)
 	for _, b := range budgets {
-		capacity = min(capacity, inWeight(b.steady(), weight, s.loadOn(b).tombstones))
+		l := s.loadOn(b)
+		capacity = min(capacity, inWeight(tombstoneShare*b.forTombstones(l), weight, l.tombstones))
 	}
 	return capacity
 }

@@ -33,7 +33,9 @@ func fitHistory(budgets []voterBudget, s *state) historyLimits {
 	fit := historyLimits{none, none, none, none, none}
 
 	for _, b := range budgets {
-		share := listShare{bytes: max(minListBytes, fairShare(s, b.side, b.forHistory(s.loadOn(b)))), side: b.side}
+		l := s.loadOn(b)
+		withoutWaste := scale(b.forHistory(l), float64(1+s.estimate(b.side).history)/float64(1+l.history))
+		share := listShare{bytes: max(minListBytes, fairShare(s, b.side, withoutWaste)), side: b.side}
 		ends := slices.MaxFunc(s.Ends[:], func(x, y registry.HistoryList) int {
 			return cmp.Compare(b.side.of(x.Footprint), b.side.of(y.Footprint))
 		})

@@ -79,8 +79,10 @@ func (t *Tracker) updateShortages(budgets []voterBudget, s *state, mail registry
 
 	for _, b := range budgets {
 		l := s.loadOn(b)
-		// Nobody is refused while the state is just below its limit, but the next few grants change that.
-		grants := t.refusesGrants() || before[scarcity{b.nodeID(), b.side.resource()}] == refusesGrants && b.takesLeases(l) && !b.node.Full
+
+		// Just below the limit nobody is refused, but the next few grants change that.
+		wasRefusing := before[scarcity{b.nodeID(), b.side.resource()}] == refusesGrants
+		grants := t.refusesGrants() || wasRefusing && !b.isFull(l)
 		assess(b.describe(l, ""), func(factor float64) degree { return b.degreeOf(l.scaled(factor), factor, grants) })
 	}
 
@@ -116,8 +118,8 @@ func (b voterBudget) degreeOf(l load, factor float64, grants bool) degree {
 	return ample
 }
 
-// describe returns the shortage of a budget, with what takes most of it. Other files or other memory
-// are to blame if they have taken more of the capacity than the state has.
+// describe returns the shortage of a budget, with what takes most of it. Other files count if they take
+// half of the disk, and other memory if it has lowered the limit.
 func (b voterBudget) describe(l load, refuses string) wire.Shortage {
 	s := wire.Shortage{Node: b.nodeID(), Resource: b.side.resource(), Refuses: refuses, SizeBytes: b.Size}
 	consider := func(taker string, bytes uint64) {

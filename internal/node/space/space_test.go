@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/memory"
+	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -46,6 +47,33 @@ func TestEndedIncidentsGiveWayLast(t *testing.T) {
 		l := load{mail: tt.mail * mib, history: 90 * mib, incidents: 30 * mib}
 		if history, incidents := b.forHistory(l)/mib, b.forIncidents(l)/mib; history != tt.history || incidents != tt.incidents {
 			t.Errorf("with %d MiB of mail: got %d MiB for history and %d for incidents, want %d and %d", tt.mail, history, incidents, tt.history, tt.incidents)
+		}
+	}
+}
+
+func TestTrimThatIsNotWrittenYetIsNoWaste(t *testing.T) {
+	var meter wasteMeter
+	start := time.Now()
+	for i, step := range []struct{ estimate, written, used, want uint64 }{
+		{100, 120, 120, 20},
+		{50, 120, 200, 20},
+		{50, 120, 200, 20},
+		{50, 120, 200, 20},
+		{50, 60, 60, 0},
+		{50, 60, 60, 10},
+	} {
+		now := start.Add(time.Duration(i) * peakSpan)
+		if got := meter.note(now, step.estimate, raftstore.StateSpace{Written: step.written, Used: step.used}); got != step.want {
+			t.Errorf("step %d: got a waste of %d, want %d", i, got, step.want)
+		}
+	}
+}
+
+func TestTombstonesUseIdleMemory(t *testing.T) {
+	b := budget{SteadyCapacity: 80 * mib}
+	for l, want := range map[load]uint64{{side: onDisk}: 10, {side: inMemory, leases: 5 * mib}: 35, {side: inMemory, mail: 70 * mib}: 10} {
+		if got := b.forTombstones(l) / mib; got != want {
+			t.Errorf("under %+v: got %d MiB, want %d", l, got, want)
 		}
 	}
 }

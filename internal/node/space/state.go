@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -11,8 +12,8 @@ import (
 // which mail could fill a disk. So each node compares their budgets with the present size of its own state.
 type state struct {
 	registry.Usage
-	stored uint64 // the measured size on disk
-	waste  uint64 // the part of stored that the estimate lacks
+	stored uint64 // the size of state.db without its free pages
+	waste  uint64 // by how much state.db exceeds the estimate, mostly in pages that are not full
 }
 
 // readState measures the replica. It also calls look with it, unless that is nil.
@@ -26,14 +27,14 @@ func (t *Tracker) readState(look func(*registry.Replica)) *state {
 	})
 
 	disk, _ := t.cfg.Store.StateSpace()
-	s.stored = disk.Used
-	s.waste = subOrZero(disk.Used, t.diskEstimate.note(time.Now(), s.estimate(onDisk).total()))
+	s.stored = disk.Written
+	s.waste = t.waste.note(time.Now(), s.estimate(onDisk).total(), disk)
 	return s
 }
 
 // estimate returns the load on one side by the replica's estimate alone.
 func (s *state) estimate(on side) load {
-	l := load{leases: on.of(s.Leases), mail: on.of(s.Mail), tombstones: on.of(s.Tombstones), incidents: on.of(s.Incidents)}
+	l := load{side: on, leases: on.of(s.Leases), mail: on.of(s.Mail), tombstones: on.of(s.Tombstones), incidents: on.of(s.Incidents)}
 	for _, list := range s.Lists() {
 		l.history += on.of(list.Footprint)
 	}
@@ -43,33 +44,47 @@ func (s *state) estimate(on side) load {
 // loadOn returns the load on a budget.
 func (s *state) loadOn(b voterBudget) load {
 	l := s.estimate(b.side)
-	if b.side == onDisk {
-		l.measured = s.stored
-		l.waste = max(s.waste, min(b.Waste, l.total())) // the report may be older than a deletion
+	if b.side != onDisk {
+		return l
 	}
+
+	estimate := l.total()
+	waste := max(s.waste, min(b.Waste, estimate)) // the report may be older than a deletion
+
+	// The history takes its part of the waste along when it gives way.
+	ofHistory := scale(l.history, min(1, float64(waste)/float64(max(1, estimate))))
+	l.history += ofHistory
+	l.waste = subOrZero(waste, ofHistory)
+	l.measured = s.stored
 	return l
 }
 
-// peakSpan is longer than a deletion takes to reach state.db.
+// peakSpan is longer than a deletion usually takes to reach state.db.
 const peakSpan = 3 * time.Second
 
-// recentPeak remembers the highest value of the last one or two peakSpans. The zero value is ready.
-type recentPeak struct {
+// wasteMeter compares state.db with the estimate. The file lags behind the replica, so it is compared with
+// the highest estimate of the last two spans. Otherwise each trim would look like waste, and cause the
+// next one. The zero value is ready.
+type wasteMeter struct {
 	mu             sync.Mutex
-	since          time.Time
-	current, older uint64
+	since          time.Time // when the current span began
+	written        uint64    // the size of state.db then
+	current, older uint64    // the highest estimate of each span
 }
 
-// note takes a value, and returns the peak.
-func (p *recentPeak) note(now time.Time, value uint64) uint64 {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+// note takes an estimate, and returns the waste.
+func (m *wasteMeter) note(now time.Time, estimate uint64, disk raftstore.StateSpace) uint64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 
-	if now.Sub(p.since) >= peakSpan {
-		p.since = now
-		p.older = p.current
-		p.current = 0
+	fileFollows := disk.Written != m.written || disk.Written == disk.Used
+	if fileFollows && now.Sub(m.since) >= peakSpan {
+		m.since = now
+		m.written = disk.Written
+		m.older = m.current
+		m.current = 0
 	}
-	p.current = max(p.current, value)
-	return max(p.current, p.older)
+
+	m.current = max(m.current, estimate)
+	return subOrZero(disk.Written, max(m.current, m.older))
 }

@@ -36,13 +36,13 @@ type Config struct {
 
 // Tracker holds what one node knows of the cluster's disks and memory.
 type Tracker struct {
-	cfg          Config
-	disks        disks
-	spaces       spaces
-	memory       memoryMeter
-	diskEstimate recentPeak
-	mailGate     mailGate
-	shortages    shortages
+	cfg       Config
+	disks     disks
+	spaces    spaces
+	memory    memoryMeter
+	waste     wasteMeter
+	mailGate  mailGate
+	shortages shortages
 
 	leading       atomic.Bool
 	refusing      atomic.Bool // this node leads, and too few voters have free space
