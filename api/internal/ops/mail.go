@@ -99,9 +99,15 @@ func (s *Service) refusedDelivery(c *registry.Deliver, result *registry.Result) 
 	if result.Code == registry.OK {
 		return nil
 	}
+	if c.Owner != "" { // only mail-bytes refuses a message to a service, and its problem explains the copies
+		if err := s.overMailBytes(&c.Body, result); err != nil {
+			return err
+		}
+	}
+
 	var limit uint64
 	s.Node.View(func(r *registry.Replica, _ time.Duration) { limit = r.OwnerMailLimit() })
-	return cmp.Or(s.overMailQuota(c.NS, result), s.overMailBytes(&c.Body, result), problem.OfDelivery(result, c, limit))
+	return cmp.Or(s.overMailQuota(c.NS, result), problem.OfDelivery(result, c, limit))
 }
 
 // overMailBytes returns the problem for a send that the cluster's mail-bytes has refused, or nil. A full
