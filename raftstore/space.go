@@ -128,7 +128,8 @@ func (s *Store) measureSpace() {
 	if err != nil {
 		return
 	}
-	disk, image, live := diskSize(size), s.image.size.Load(), s.image.live.Load()
+	disk := diskSize(size)
+	image, live := s.image.size.Load(), s.image.live.Load()
 	usable := free + image + log + copies
 
 	// The state must fit once more beside state.db and the snapshot.

@@ -101,7 +101,7 @@ func TestFailedAttemptKeepsOldBackupsAndIsRetried(t *testing.T) {
 	for logged, f := range map[string]faults{
 		"no quorum":             {copyError: errors.New("no quorum")},
 		"not a complete backup": {damage: true},
-		"6.0 GiB must stay":     {used: 94},
+		"1.0 GiB must stay":     {used: 99},
 		"at most 16 GiB":        {extra: raftstore.MaxBackup},
 	} {
 		inBubble(t, func(_ *testing.T, n *fakeNode) {

@@ -221,8 +221,9 @@ func BenchmarkMassDeath(b *testing.B) {
 func TestOldestEndedIncidentGivesWayToALackOfSpace(t *testing.T) {
 	p := newPlayer(t, "up web-1 web-2; 1m; fail web-1; 1m; dismiss; 1m; fail web-2; 1m; dismiss; 1m")
 	all := p.Replica.Usage().Incidents
-	if all.Disk == 0 || p.Source.Stored().Prune(time.Hour, all, wire.Time(p.Wall)) != nil {
-		t.Fatalf("got a history of %+v that is pruned although it fits, want it kept", all)
+	p.MustApply(p.Source.Stored().Prune(time.Hour, all, wire.Time(p.Wall))) // the dismissals
+	if got := p.Replica.Usage().Incidents; got != all {
+		t.Fatalf("got a history of %+v although %+v fit, want all of it", got, all)
 	}
 
 	all.Memory--

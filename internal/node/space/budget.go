@@ -85,7 +85,7 @@ func (b *budget) essential(l load) uint64 {
 // the history to give way, unless both together would exceed the limit.
 func (b *budget) leftForMail(l load) int64 {
 	afterTrims := int64(b.Capacity) - int64(b.essential(l))
-	meanwhile := int64(b.Capacity+b.Capacity/4) - int64(l.total())
+	meanwhile := int64(cmp.Or(b.Limit, b.Capacity/4*5)) - int64(l.total())
 	allowed := int64(b.Allowance) - int64(l.mail+l.tombstones)
 	return max(min(afterTrims, meanwhile), allowed)
 }
