@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sort"
 	"strings"
 	"sync"
@@ -156,6 +157,22 @@ func (l *spaceLoad) chatWhile(more func() bool) {
 	inParallel(16, func() bool {
 		l.visit(l.t.Context())
 		return more() && !l.t.Failed()
+	})
+}
+
+// growLog adds 8 MB to the log with few requests, and leaves no lease behind for long.
+func (l *spaceLoad) growLog() {
+	meta := maps.Clone(profile)
+	for key, value := range profile {
+		meta["other-"+key] = value
+	}
+
+	var next atomic.Int64
+	inParallel(64, func() bool {
+		n := next.Add(1)
+		_, err := l.client.Grant(l.t.Context(), fmt.Sprint("filler-", n%64), wire.Registration{Meta: meta}, clientsdk.GrantOptions{})
+		l.checkNotForSpace("a registration", err)
+		return n < 500
 	})
 }
 

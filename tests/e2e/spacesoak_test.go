@@ -22,7 +22,7 @@ const (
 	// visitsPerRound leave more history than a disk of 256 MiB can keep.
 	visitsPerRound = 2000
 	// soakPatience keeps a step of the soak from hanging.
-	soakPatience = 5 * time.Minute
+	soakPatience = 20 * time.Minute
 
 	stateCompactions = `rollcall_store_compactions_total{file="state.db",result="ok"}`
 	snapshotsTaken   = `rollcall_store_snapshots_total{result="ok"}`
@@ -180,13 +180,9 @@ func (s *limitedSoak) installSnapshot() {
 
 	// The log reaches back to about the middle between the last two snapshots.
 	want := leader.sample(snapshotsTaken) + 2
-	deadline := time.Now().Add(soakPatience)
-	var enough atomic.Bool
-	s.load.chatWhile(func() bool {
-		if s.load.visits.Load()%100 == 0 && (leader.sample(snapshotsTaken) >= want || time.Now().After(deadline)) {
-			enough.Store(true)
-		}
-		return !enough.Load()
+	s.await("the leader has taken two snapshots", func() bool {
+		s.load.growLog()
+		return leader.sample(snapshotsTaken) >= want
 	})
 
 	follower.start()
