@@ -130,13 +130,33 @@ groups:
           summary: "{{ $labels.job }} refuses writes for lack of space; rollcall doctor names the cause."
           runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalloutofspace
 
-      - alert: RollcallLowOnSpace
-        expr: max by (job) (max_over_time(rollcall_space_shortage[2m]))
+      - alert: RollcallLowOnMemory
+        expr: max by (job) (max_over_time(rollcall_space_shortage{resource="memory"}[2m]))
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} is low on space; rollcall doctor names the cause."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalllowonspace
+          summary: "A voter of {{ $labels.job }} has little memory left for the state; rollcall doctor names the cause."
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalllowonmemory
+
+      - alert: RollcallDiskFull
+        expr: max by (job) (max_over_time(rollcall_store_disk_full[2m])) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            A disk of {{ $labels.job }} is nearly full:
+            {{- range printf "rollcall_store_disk_full{job=%q} == 1" $labels.job | query | sortByLabel "instance" }} {{ .Labels.instance }}{{ end }}
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalldiskfull
+
+      - alert: RollcallStateNearCapacity
+        expr: count by (job) (last_over_time(rollcall_store_state_bytes[5m]) > 0.8 * last_over_time(rollcall_store_state_capacity_bytes[5m]))
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A disk of {{ $labels.job }} has little space for more mail:
+            {{- range printf "rollcall_store_state_bytes{job=%q} > 0.8 * rollcall_store_state_capacity_bytes" $labels.job | query | sortByLabel "instance" }} {{ .Labels.instance }}{{ end }}
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallstatenearcapacity
 
       - alert: RollcallDiskSlow
         expr: max by (job) (avg_over_time(rollcall_store_disk_slow[5m])) > 0.5
@@ -268,6 +288,14 @@ groups:
         annotations:
           summary: "{{ $labels.job }} keeps refusing requests with {{ $labels.cause }}."
           runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallrequestsrefused
+
+      - alert: RollcallMailNearlyFull
+        expr: max by (job) (last_over_time(rollcall_mail_bytes[5m]) / (last_over_time(rollcall_mail_limit_bytes[5m]) > 0)) > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Mail takes {{ $value | humanizePercentage }} of its capacity in {{ $labels.job }}."
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallmailnearlyfull
 
       - alert: RollcallNewDeadLetters
         expr: last_over_time(job:rollcall_dead_letters:max[5m]) - min_over_time(job:rollcall_dead_letters:max[1h]) > 0

@@ -313,10 +313,21 @@ tests:
       # The leader of a changes while it refuses writes. b refuses them only for a moment.
       - {series: 'rollcall_space_shortage{job="a", instance="n1", node="n1", resource="disk", refuses="grants"}', values: 1x1 stale}
       - {series: 'rollcall_space_shortage{job="a", instance="n2", node="n1", resource="disk", refuses="grants"}', values: _x3 1x16}
-      - {series: 'rollcall_space_shortage{job="b", instance="n1", resource="mail-bytes", refuses="mail"}', values: 1 stale}
-      - {series: 'rollcall_space_shortage{job="b", instance="n1", resource="mail-bytes", refuses="nothing"}', values: _ 1x19}
+      - {series: 'rollcall_space_shortage{job="b", instance="n1", node="n1", resource="memory", refuses="mail"}', values: 1 stale}
+      - {series: 'rollcall_space_shortage{job="b", instance="n1", node="n1", resource="memory", refuses="nothing"}', values: _ 1x19}
+      # Two are full, and one of these nodes restarts.
+      - {series: 'rollcall_store_disk_full{job="a", instance="n1"}', values: 1x2 stale 1x16}
+      - {series: 'rollcall_store_disk_full{job="a", instance="n2"}', values: 0x3 1x16}
+      - {series: 'rollcall_store_disk_full{job="a", instance="n3"}', values: 0x20}
+      - {series: 'rollcall_store_disk_full{job="b", instance="n1"}', values: 1 0x19}
       - {series: 'rollcall_store_disk_slow{job="a", instance="n1"}', values: 1x6 0 1x12}
       - {series: 'rollcall_store_disk_slow{job="b", instance="n1"}', values: 1x2 0x17}
+      - {series: 'rollcall_store_state_bytes{job="a", instance="n1"}', values: 90x20}
+      - {series: 'rollcall_store_state_capacity_bytes{job="a", instance="n1"}', values: 100x20}
+      - {series: 'rollcall_store_state_bytes{job="a", instance="n2"}', values: 90x20}
+      - {series: 'rollcall_store_state_capacity_bytes{job="a", instance="n2"}', values: 1000x20}
+      - {series: 'rollcall_store_state_bytes{job="b", instance="n1"}', values: 70x20}
+      - {series: 'rollcall_store_state_capacity_bytes{job="b", instance="n1"}', values: 100x20}
     alert_rule_test:
       - {eval_time: 2m, alertname: RollcallOutOfSpace}
       - eval_time: 3m
@@ -326,18 +337,30 @@ tests:
             exp_annotations:
               summary: "a refuses writes for lack of space; rollcall doctor names the cause."
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalloutofspace
-      - {eval_time: 9m, alertname: RollcallLowOnSpace}
+      - {eval_time: 9m, alertname: RollcallLowOnMemory}
       - eval_time: 10m
-        alertname: RollcallLowOnSpace
+        alertname: RollcallLowOnMemory
+        exp_alerts:
+          - exp_labels: {severity: warning, job: b}
+            exp_annotations:
+              summary: "A voter of b has little memory left for the state; rollcall doctor names the cause."
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalllowonmemory
+      - {eval_time: 9m, alertname: RollcallStateNearCapacity}
+      - eval_time: 10m
+        alertname: RollcallStateNearCapacity
         exp_alerts:
           - exp_labels: {severity: warning, job: a}
             exp_annotations:
-              summary: "a is low on space; rollcall doctor names the cause."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalllowonspace
-          - exp_labels: {severity: warning, job: b}
+              summary: "A disk of a has little space for more mail: n1"
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallstatenearcapacity
+      - {eval_time: 4m, alertname: RollcallDiskFull}
+      - eval_time: 5m
+        alertname: RollcallDiskFull
+        exp_alerts:
+          - exp_labels: {severity: critical, job: a}
             exp_annotations:
-              summary: "b is low on space; rollcall doctor names the cause."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalllowonspace
+              summary: "A disk of a is nearly full: n1 n2"
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalldiskfull
       - {eval_time: 9m, alertname: RollcallDiskSlow}
       - eval_time: 10m
         alertname: RollcallDiskSlow
@@ -501,9 +524,21 @@ tests:
   - name: mail
     interval: 1m
     input_series:
+      - {series: 'rollcall_mail_bytes{job="a", instance="n1"}', values: 90x19 10x60}
+      - {series: 'rollcall_mail_limit_bytes{job="a", instance="n1"}', values: 100x80}
+      - {series: 'rollcall_mail_bytes{job="b", instance="n1"}', values: 70x80}
+      - {series: 'rollcall_mail_limit_bytes{job="b", instance="n1"}', values: 100x80}
       - {series: 'rollcall_ready{job="a", instance="n1"}', values: 1x80}
       - {series: 'rollcall_dead_letters{job="a", instance="n1"}', values: 5x9 8x70}
     alert_rule_test:
+      - eval_time: 10m
+        alertname: RollcallMailNearlyFull
+        exp_alerts:
+          - exp_labels: {severity: warning, job: a}
+            exp_annotations:
+              summary: "Mail takes 90% of its capacity in a."
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallmailnearlyfull
+      - {eval_time: 20m, alertname: RollcallMailNearlyFull}
       - {eval_time: 9m, alertname: RollcallNewDeadLetters}
       - eval_time: 15m
         alertname: RollcallNewDeadLetters
