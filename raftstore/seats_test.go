@@ -9,7 +9,7 @@ import (
 )
 
 func TestSeatsAreStoredAndDamageIsFound(t *testing.T) {
-	d := &Dir{path: t.TempDir()}
+	d := openDir(t, t.TempDir())
 	for _, want := range [][]string{nil, {"n1/a", "n2/b"}} {
 		must(t, d.SetSeats(want))
 		if got, err := d.Seats(); err != nil || !slices.Equal(got, want) {
