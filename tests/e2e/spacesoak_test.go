@@ -25,6 +25,8 @@ const (
 	soakPatience = 20 * time.Minute
 
 	stateCompactions = `rollcall_store_compactions_total{file="state.db",result="ok"}`
+	imageBytes       = "rollcall_store_image_bytes"
+	stateBytes       = "rollcall_store_state_bytes"
 	snapshotsTaken   = `rollcall_store_snapshots_total{result="ok"}`
 )
 
@@ -56,6 +58,9 @@ func TestSoakWithinLimits(t *testing.T) {
 			for round := 0; round < len(kinds) || time.Since(s.began) < duration; round++ {
 				s.runRound(kinds[round%len(kinds)])
 			}
+			if s.compactions == 0 {
+				t.Error("got no compaction of a full state.db, want at least one")
+			}
 		})
 	}
 }
@@ -74,6 +79,8 @@ type limitedSoak struct {
 	nodes cluster
 	load  *spaceLoad
 	began time.Time
+
+	compactions float64 // of state.db, while mail was deleted
 }
 
 func startSoak(t *testing.T, c soakCase) *limitedSoak {
@@ -198,17 +205,20 @@ func (s *limitedSoak) deleteAndCompact(mail unreadMail) {
 	for _, p := range s.nodes {
 		before[p] = p.sample(stateCompactions)
 	}
-	compacted := func() bool {
-		return !slices.ContainsFunc(s.nodes, func(p *process) bool { return p.sample(stateCompactions) <= before[p] })
+	// The history may take the free pages as fast as the mail leaves them. Then a node has nothing to compact.
+	awaitsCompaction := func(p *process) bool {
+		return p.sample(stateCompactions) <= before[p] && p.sample(imageBytes) > 2*p.sample(stateBytes)
 	}
+	compacted := func() bool { return !slices.ContainsFunc(s.nodes, awaitsCompaction) }
 
 	for part := range slices.Chunk(mail.mailboxes, len(mail.mailboxes)/5) {
 		s.load.deleteMail(s.nodes[0].endpoint(), part)
-		if !compacted() {
-			pass(s.t.Context(), 3*time.Second)
-		}
+		pass(s.t.Context(), 3*time.Second)
 	}
 	s.await("each node has compacted state.db", compacted)
+	for _, p := range s.nodes {
+		s.compactions += p.sample(stateCompactions) - before[p]
+	}
 	s.finishStep("the mail is deleted")
 }
 
@@ -249,7 +259,7 @@ func (s *limitedSoak) finishStep(what string) {
 
 	for _, p := range s.nodes {
 		s.t.Logf("       %s: %.0f messages, %.0f MB of state.db, %.0f MB of heap, %.0f MB mapped by Go at most",
-			p.id, p.sample("rollcall_mail_messages"), p.sample("rollcall_store_state_bytes")/1e6,
+			p.id, p.sample("rollcall_mail_messages"), p.sample(stateBytes)/1e6,
 			p.sample("go_memstats_heap_alloc_bytes")/1e6, p.sample("go_memstats_sys_bytes")/1e6)
 		if strings.Contains(p.log(), "cannot compact") {
 			s.t.Errorf("%s: got a failed compaction, want none", p.id)
