@@ -14,7 +14,8 @@ func (c *Cluster) UnsafeNodes() []string {
 	var unsafe []string
 	couldVote := 0
 	for _, n := range c.Nodes {
-		if n.Role != "edge" {
+		mayBeEdge := n.Role == "joining" && n.Gossip != "alive" // only gossip tells an edge from a spare
+		if n.Role != "edge" && !mayBeEdge {
 			couldVote++
 		}
 		if n.BootstrapsAlone {

@@ -107,7 +107,7 @@ func verdictOfIncidents(open []*incident.Incident, who Caller) *wire.Verdict {
 	shown, ref := Visible(gravest, who), gravest.Thing()
 	predicate, _, _ := strings.Cut(strings.TrimPrefix(shown.Summary(), shown.Title()), ": ")
 	v := &wire.Verdict{Level: wire.SeverityWarning, Headline: capitalize(shown.Title() + predicate), NS: gravest.NS, Name: ref.Name}
-	if ref.Kind == thing.Space { // it belongs to no namespace
+	if ref.Kind == thing.Space || ref.Kind == thing.Bootstrap { // it belongs to no namespace
 		v.NS, v.Name = "", ""
 	}
 	if gravest.IsGrave() && !thing.IsBack(ref.State) {
