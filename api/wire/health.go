@@ -79,7 +79,7 @@ type Overview struct {
 }
 
 // Voters says how many voters the cluster has, and how many of them do not respond. Both include
-// missing nodes that have lost their votes when five voters became three.
+// the two that lost their votes when five voters became three, while one of them is missing.
 type Voters struct {
 	Total   int `json:"total"`
 	Missing int `json:"missing"`

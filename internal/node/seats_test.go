@@ -76,11 +76,12 @@ func TestFiveVotersScaledToThreeSurviveAnotherFailure(t *testing.T) {
 		p.start(5, "n4")
 		c.awaitReady()
 		c.expectVoters(15*time.Second, "n1 n2 n3")
+		p.expectMissing(wire.Voters{Total: 5, Missing: 1})
 		p.take("webhook")
 
 		c.must(c.awaitLeader().RemoveNode(c.t.Context(), "n5"))
 		p.expect(15*time.Second, "node n5 is no longer expected")
-		p.expectMissing(wire.Voters{Total: 4})
+		p.expectMissing(wire.Voters{Total: 3})
 	})
 }
 

@@ -14,7 +14,7 @@ import (
 
 // countMissingVoters returns how many voters there are, and how many of them gossip does not
 // know as live. Gossip needs no leader, so an election changes nothing. A leader that has served
-// for a while also counts those that do not keep up with it. A demoted server counts while it is missing.
+// for a while also counts those that do not keep up with it. Demoted servers count while one is missing.
 func (n *Node) countMissingVoters() wire.Voters {
 	status := n.raftStatus.Load()
 	if status == nil {
@@ -28,16 +28,13 @@ func (n *Node) countMissingVoters() wire.Voters {
 		return id != n.serverID && (!live || lags)
 	}
 
-	for _, id := range status.voters {
+	for _, id := range slices.Concat(status.voters, status.demoted) {
 		if isMissing(id) {
 			v.Missing++
 		}
 	}
-	for _, id := range status.demoted {
-		if isMissing(id) {
-			v.Missing++
-			v.Total++
-		}
+	if slices.ContainsFunc(status.demoted, isMissing) {
+		v.Total += len(status.demoted)
 	}
 	return v
 }
