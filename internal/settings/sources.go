@@ -115,9 +115,17 @@ func readMapping(flags *pflag.FlagSet, file string, mapping *yaml.Node) (map[str
 			values[name] = fileValue{text, place}
 		}
 		seen[name] = true
+
+		if len(mistakes) == maxMistakes {
+			mistakes = append(mistakes, fmt.Errorf("%s: too many mistakes: check that it is the right file", place))
+			break
+		}
 	}
 	return values, errors.Join(mistakes...)
 }
+
+// maxMistakes limits the errors about one file.
+const maxMistakes = 100
 
 // settingText returns the value of a key as it would stand on the command line,
 // and whether the value has a form that the flag accepts.
