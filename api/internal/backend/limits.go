@@ -34,7 +34,8 @@ type Limits struct {
 // WriteBytes returns how many bytes of writes other than renewals may wait on the node, as the bodies
 // of requests and again as commands. Two of the largest bodies always fit.
 func (l *Limits) WriteBytes() int64 {
-	return max(int64(l.Memory.Buffer(16<<20)), 2*cmp.Or(l.MaxBody, wire.MaxBody))
+	const full, least = 16 << 20, 4 << 20
+	return max(int64(l.Memory.Buffer(full)), least, 2*cmp.Or(l.MaxBody, wire.MaxBody))
 }
 
 // How many watches and sessions one node serves at once, unless Limits says otherwise.
