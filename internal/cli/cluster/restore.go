@@ -34,7 +34,7 @@ TTL; all later changes are lost. New revisions, epochs and offsets are greater t
 watch starts over. The command and the node both verify the file first; if it is damaged, nothing changes.
 Every lock loses its holders: they stop at their next renewal, and waiters join again.
 The cluster keeps its tokens and revocations, and adds the tokens that only the backup has.
-Unless the cluster is new and empty, the command asks for confirmation. Without a terminal it needs --yes.
+Unless the cluster is new and empty, the command asks for confirmation. A script gives --yes instead.
 With - or a pipe, the command streams the backup to the node, which verifies it. If standard input has the backup,
 --token-file /dev/stdin reads the token from a line before it.
 Given a directory, the command lists the backups in it and restores none.`,
