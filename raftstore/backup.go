@@ -243,7 +243,7 @@ var ErrNoRoom = errors.New("not enough free disk space")
 // writing so many bytes to the data directory.
 func (s *Store) checkRoom(bytes uint64) error {
 	free, size, err := s.cfg.FreeSpace()
-	if margin := diskSize(size).margin(); err == nil && free < bytes+margin {
+	if margin := diskSize(size).margin(free); err == nil && free < bytes+margin {
 		return fmt.Errorf("%w: %d bytes are needed and %d are free, of which %d must stay free; delete other files or enlarge the disk", ErrNoRoom, bytes, free, margin)
 	}
 	return nil // if the free space is unknown, the write itself fails when the disk is full

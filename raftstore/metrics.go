@@ -91,7 +91,7 @@ func gauges(s *Store) []prometheus.Collector {
 		{"log_appended_bytes", "Bytes appended to the Raft log since the start, and those beyond the last snapshot then.", func() float64 {
 			return float64(s.log.Appended())
 		}},
-		{"disk_full", "1 while the disk of the data directory lacks space for the log and one more copy of the state, else 0.", func() float64 {
+		{"disk_full", "1 while the disk of the data directory lacks space for the log and a margin, else 0.", func() float64 {
 			if s.FreeSpaceLow() {
 				return 1
 			}

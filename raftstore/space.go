@@ -26,9 +26,8 @@ const (
 	// maxMargin bounds the space that stays free beyond what the node needs for its files.
 	maxMargin          = 64 << 20
 	minSlack, maxSlack = 1 << 20, 16 << 20 // see diskSize.slack
-	// steadyAllowances is the steady capacity of a disk that other files have filled, in multiples of
-	// StateSpace.Allowance. Tombstones get an eighth of that capacity, which leaves a quarter of the
-	// allowance for pending mail.
+	// steadyAllowances is the least StateSpace.SteadyCapacity, in multiples of StateSpace.Allowance. Tombstones
+	// get an eighth of that capacity, which leaves a quarter of the allowance for pending mail.
 	steadyAllowances = 6
 )
 
@@ -44,11 +43,12 @@ func (d diskSize) slack() uint64 {
 	return min(maxSlack, max(minSlack, uint64(d)/64))
 }
 
-// margin is the space that stays free for the writes between two measurements.
-func (d diskSize) margin() uint64 { return min(uint64(d)/20, maxMargin) }
+// margin is the space that stays free for the writes between two measurements. usable is the part of the
+// disk that other files leave.
+func (d diskSize) margin(usable uint64) uint64 { return max(d.slack(), min(usable/20, maxMargin)) }
 
-// headroom is the space that mail leaves free for leases.
-func (d diskSize) headroom() uint64 { return min(uint64(d)/16, maxHeadroom) }
+// headroom is the part of the usable space that mail leaves free for leases.
+func headroom(usable uint64) uint64 { return min(usable/16, maxHeadroom) }
 
 // maxSnapshotThreshold bounds the log between two snapshots, so that it fits into d, which is the
 // part of a disk that other files leave.
@@ -73,8 +73,10 @@ type StateSpace struct {
 	Limit uint64
 	// Capacity is the size up to which the disk also has space for a backup, and for more leases.
 	Capacity uint64
-	// SteadyCapacity is Capacity without its dips: while a backlog has enlarged the node's files, or another
-	// program has filled the disk for a short time. See also steadyAllowances.
+	// HistoryCapacity is Capacity without its dips: while a backlog has enlarged the node's files, or another
+	// program has filled the disk for a short time. It is never 0.
+	HistoryCapacity uint64
+	// SteadyCapacity is the same for tombstones, whose loss would repeat messages. See steadyAllowances.
 	SteadyCapacity uint64
 	// Allowance is how much mail is too little to matter on this disk, whatever the capacity. It is
 	// 0 while the log cannot be cut, because then every message takes space, even after its ack.
@@ -129,33 +131,34 @@ func (s *Store) measureSpace() {
 		return
 	}
 	disk := diskSize(size)
-	image, live := s.image.size.Load(), s.image.live.Load()
+	image := s.image.size.Load()
 	usable := free + image + log + copies
 
-	// The state must fit once more beside state.db and the snapshot.
-	reserve := subOrZero(disk.margin()+s.logSpace(usable, log)+2*live, log+copies)
-	s.updateDiskSpace(free, reserve, disk)
+	// The copies of the state need no reserve here: Limit bounds the part that cannot give way.
+	margin := disk.margin(usable)
+	s.updateDiskSpace(free, margin+s.logSpace(usable, log)-log, margin)
 
-	lasting := max(s.capacityOf(disk, usable, 0, 0), steadyAllowances*disk.slack())
 	whenEmpty := s.capacityOf(disk, size, 0, 0)
-	s.space.steady.Note(time.Now(), lasting, whenEmpty)
-	steadyCapacity := s.space.steady.Load()
+	s.space.steady.Note(time.Now(), s.capacityOf(disk, usable, 0, 0), whenEmpty)
+	lasting := s.space.steady.Load()
 
 	// A state.db that is too large for the disk can be compacted only once its records fit the free space.
-	if image > whenEmpty/2*3 {
-		steadyCapacity = min(steadyCapacity, (free+subOrZero(copies, s.space.snapshot.Load()))/2)
+	forHistory := lasting
+	if image > lasting/2*3 {
+		forHistory = min(lasting, (free+subOrZero(copies, s.space.snapshot.Load()))/2)
 	}
 
 	// Three copies would leave no space for the free pages of state.db, nor for the grants between two reports.
-	forLeases := subOrZero(usable, disk.margin()+s.logSpace(usable, 0))
+	forLeases := subOrZero(usable, margin+s.logSpace(usable, 0))
 	s.space.last.Store(&StateSpace{
-		Size:           size,
-		Free:           free,
-		OtherFiles:     subOrZero(size, usable),
-		Limit:          max(1, forLeases/stateCopies/4*5),
-		Capacity:       s.capacityOf(disk, usable, log, image),
-		SteadyCapacity: max(steadyCapacity, disk.slack()),
-		MaxRestore:     free / roomFactor,
+		Size:            size,
+		Free:            free,
+		OtherFiles:      subOrZero(size, usable),
+		Limit:           max(1, forLeases/stateCopies/4*5),
+		Capacity:        s.capacityOf(disk, usable, log, image),
+		HistoryCapacity: max(forHistory, disk.slack()),
+		SteadyCapacity:  max(lasting, min(whenEmpty, steadyAllowances*disk.slack()), disk.slack()),
+		MaxRestore:      free / roomFactor,
 	})
 }
 
@@ -167,7 +170,7 @@ func (s *Store) logSpace(usable, log uint64) uint64 {
 // capacityOf returns the capacity of a disk. usable is its free space plus this node's files, and
 // log and image are the sizes of raft.db and state.db.
 func (s *Store) capacityOf(disk diskSize, usable, log, image uint64) uint64 {
-	available := subOrZero(usable, disk.margin()+disk.headroom())
+	available := subOrZero(usable, disk.margin(usable)+headroom(usable))
 	available = subOrZero(available, max(log, logCopies*s.thresholdFor(available/stateCopies, diskSize(max(1, usable)))))
 	// The free pages of state.db take new records, but no copies.
 	return min(available/stateCopies, subOrZero(available, image)/(stateCopies-1))

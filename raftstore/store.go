@@ -369,7 +369,7 @@ func (s *Store) LastContact() time.Time { return s.raft.LastContact() }
 func (s *Store) DiskWait() time.Duration { return s.disk.LongestWait() }
 
 // FreeSpaceLow says whether the disk is nearly full. It is when it lacks the space for the
-// log, one more copy of the state and a margin.
+// log and a margin.
 func (s *Store) FreeSpaceLow() bool { return s.diskFullSince.Load() != nil }
 
 // DiskFullFor returns for how long the disk has been nearly full; 0 if it has room.

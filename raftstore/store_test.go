@@ -265,7 +265,7 @@ func TestADiskIsFullUntilItHasRoom(t *testing.T) {
 		free uint64 // free bytes of 1,000
 		full bool
 	}{{1000, false}, {50, false}, {49, true}, {61, true}, {62, false}, {50, false}, {0, true}} {
-		s.updateDiskSpace(step.free, 50, 1000)
+		s.updateDiskSpace(step.free, 50, 50)
 		if s.FreeSpaceLow() != step.full {
 			t.Errorf("%d of 1,000 free: full %v", step.free, s.FreeSpaceLow())
 		}

@@ -95,14 +95,14 @@ func (s *Store) watchDiskSpace(ctx context.Context) {
 
 // updateDiskSpace stores whether the disk is nearly full, and logs each change. It is when less than
 // reserve is free, and stays so until a quarter of the margin more is free, which prevents rapid changes.
-func (s *Store) updateDiskSpace(free, reserve uint64, disk diskSize) {
+func (s *Store) updateDiskSpace(free, reserve, margin uint64) {
 	s.metrics.free.Set(float64(free))
 	switch full := s.FreeSpaceLow(); {
 	case !full && free < reserve:
 		now := time.Now()
 		s.diskFullSince.Store(&now)
 		s.cfg.Logger.Warn("the disk of the data directory is nearly full: free some space", "free_bytes", free, "needed_bytes", reserve, "data_dir", s.cfg.Dir.path)
-	case full && free >= reserve+disk.margin()/4:
+	case full && free >= reserve+margin/4:
 		s.diskFullSince.Store(nil)
 		s.cfg.Logger.Info("the disk of the data directory has enough free space again", "free_bytes", free)
 	}

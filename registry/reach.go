@@ -36,8 +36,9 @@ func (r *Replica) Reach(mono time.Duration, configured Retention, capacity uint6
 	return reach
 }
 
-// Fills reports whether a size has reached a limit of the budget, which moves by up to a quarter. The limit 0 is none.
-func Fills(size, limit uint64) bool { return limit != 0 && size >= limit-limit/4 }
+// Fills reports whether a size has reached a limit of the budget, which moves with the rest of the state.
+// So half of it counts. The limit 0 is none.
+func Fills(size, limit uint64) bool { return limit != 0 && size >= limit-limit/2 }
 
 // reach returns the shortest reach of the lists that are full, or else the longest of all. Pinned records do not count.
 func (k *certificates) reach(now uint64, kept, configured *Retention) Reach {

@@ -37,6 +37,9 @@ type Shortage struct {
 	SizeBytes  uint64 `json:"size_bytes"`        // of the disk, the memory limit, or the setting
 	TakenBy    string `json:"taken_by"`          // what takes the most
 	TakenBytes uint64 `json:"taken_bytes"`
+	// AlsoTakenBy is the largest part of the state, if that matters although TakenBy is outside the state.
+	AlsoTakenBy    string `json:"also_taken_by,omitempty"`
+	AlsoTakenBytes uint64 `json:"also_taken_bytes,omitempty"`
 }
 
 // String returns the problem and its cure as one sentence.
@@ -45,7 +48,10 @@ func (s Shortage) String() string { return s.Problem() + ": " + s.Cure() }
 // Problem says what is refused, which resource is short, and what takes it.
 func (s Shortage) Problem() string {
 	resource := fmt.Sprintf("%s (%s)", s.Where(), words.Size(s.SizeBytes))
-	taken := fmt.Sprintf("the largest part is %s (%s)", s.taker(), words.Size(s.TakenBytes))
+	taken := "the largest part is " + describePart(s.TakenBy, s.TakenBytes)
+	if s.AlsoTakenBy != "" {
+		taken += ", followed by " + describePart(s.AlsoTakenBy, s.AlsoTakenBytes)
+	}
 
 	switch s.Refuses {
 	case "":
@@ -58,17 +64,26 @@ func (s Shortage) Problem() string {
 
 // Cure says what an operator can do.
 func (s Shortage) Cure() string {
-	switch s.TakenBy {
-	case TakenByMail:
-		return "start the readers of the mail, delete it (rollcall mail usage, rollcall mail delete), or " + s.enlargement()
-	case TakenByLeases:
-		return "end unused leases, or " + s.enlargement()
-	case TakenByOtherFiles:
-		return "delete other files from that disk, or " + s.enlargement()
-	case TakenByOtherMemory:
-		return "move clients to other nodes, or " + s.enlargement()
+	steps := cureOfPart(s.TakenBy) + cureOfPart(s.AlsoTakenBy)
+	if steps == "" {
+		return s.enlargement()
 	}
-	return s.enlargement()
+	return steps + "or " + s.enlargement()
+}
+
+// cureOfPart returns the steps that shrink a part, each followed by a comma.
+func cureOfPart(takenBy string) string {
+	switch takenBy {
+	case TakenByMail:
+		return "start the readers of the mail, delete it (rollcall mail usage, rollcall mail delete), "
+	case TakenByLeases:
+		return "end unused leases, "
+	case TakenByOtherFiles:
+		return "delete other files from that disk, "
+	case TakenByOtherMemory:
+		return "move clients to other nodes, "
+	}
+	return ""
 }
 
 // IsDiskOf reports whether the shortage is about the disk of a node.
@@ -82,16 +97,17 @@ func (s Shortage) Where() string {
 	return "the " + s.Resource + " of " + cmp.Or(s.Node, "a voter")
 }
 
-func (s Shortage) taker() string {
-	switch s.TakenBy {
+func describePart(takenBy string, bytes uint64) string {
+	name := takenBy
+	switch takenBy {
 	case TakenByMail:
-		return "undelivered mail"
+		name = "undelivered mail"
 	case TakenByOtherFiles:
-		return "other files"
+		name = "other files"
 	case TakenByOtherMemory:
-		return "memory outside the state"
+		name = "memory outside the state"
 	}
-	return s.TakenBy
+	return fmt.Sprintf("%s (%s)", name, words.Size(bytes))
 }
 
 func (s Shortage) enlargement() string {

@@ -227,9 +227,21 @@ func TestOtherFilesShrinkTheHistoryOnlyAfterTenMinutes(t *testing.T) {
 		}
 
 		sleep(12 * time.Minute)
-		if got := historyBytes(r); got >= before {
-			t.Errorf("after 21 minutes: got %d bytes of history, want less than %d", got, before)
+		if got := historyBytes(r); got >= before/2 {
+			t.Errorf("after 21 minutes: got %d bytes of history, want less than %d", got, before/2)
 		}
+	})
+}
+
+func TestHistoryDoesNotStopGrantsWhenOtherFilesLeaveLittle(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		eightPercent := func() (free, size uint64, err error) { return 75 << 20, 1 << 30, nil }
+		r := c.startNodeWith("n1", testHost(1), config.Config{BootstrapExpect: 1}, options{freeSpace: eightPercent})
+		c.awaitReady()
+
+		c.receiveVisits(20)
+		c.grantLease(r, "a", time.Hour)
+		c.mustRequest(r, "POST", "/v1/mailboxes/a/messages", largeMessage, 201)
 	})
 }
 

@@ -61,7 +61,7 @@ type runningNode struct {
 
 	conditions *conditions
 
-	diskNearlyFull atomic.Bool   // 4 % of the disk are free, and at most 16 MiB
+	diskNearlyFull atomic.Bool   // 1/64 of the disk is free, and at most 16 MiB
 	diskSize       atomic.Uint64 // in bytes; 0: 100 GiB
 	diskFull       atomic.Bool   // nothing is free: writes fail
 	writeDelay     atomic.Int64  // how long each sync of the log, the term or a vote takes, in nanoseconds
@@ -77,7 +77,7 @@ func (r *runningNode) isVoter(server string) bool {
 func (r *runningNode) diskSpace() (free, size uint64, err error) {
 	size = cmp.Or(r.diskSize.Load(), 100<<30)
 	if r.diskNearlyFull.Load() {
-		return min(size/25, 16<<20), size, nil
+		return min(size/64, 16<<20), size, nil
 	}
 	if r.diskSize.Load() != 0 { // state.db, the log and the snapshot
 		space, _ := r.store.StateSpace()

@@ -59,6 +59,7 @@ func TestFullDisksAreOneIncidentThatSurvivesItsLeader(t *testing.T) {
 		}
 		p.expect(spaceSeen, "rollcall critical: the cluster is out of space")
 		c.wantRefusalInVerdicts(wire.RefusesGrants)
+		p.expect(shortageOver) // the incident names the disks that reported first, until it is reworded
 
 		var refusal wire.Problem
 		c.mustRequest(c.awaitLeader(), "PUT", "/v1/leases/refused", nil, 503).decodeInto(t, &refusal)

@@ -37,7 +37,12 @@ func (t *Tracker) isFarSmallerThanVoters(b voterBudget, s *state) bool {
 	if len(t.voterSpaces(s)) == 0 {
 		return false
 	}
-	return !slices.ContainsFunc(t.budgetsOn(b.side, s), func(voter voterBudget) bool { return b.Capacity >= voter.Capacity/2 })
+
+	capacity := b.Capacity
+	if b.side == inMemory { // a burst of connections is no reason either
+		capacity = b.steady()
+	}
+	return !slices.ContainsFunc(t.budgetsOn(b.side, s), func(voter voterBudget) bool { return capacity >= voter.Capacity/2 })
 }
 
 // MustStepAside tells the leader whether another server has to step aside, by its last report.

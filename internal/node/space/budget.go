@@ -38,8 +38,10 @@ type budget struct {
 	Limit uint64 `json:"limit,omitempty"`
 	// Capacity is the size of the state up to which the node takes mail.
 	Capacity uint64 `json:"capacity"`
-	// SteadyCapacity is Capacity without its dips of less than ten minutes. History and tombstones follow it.
+	// SteadyCapacity is Capacity without its dips of less than ten minutes. Tombstones follow it.
 	SteadyCapacity uint64 `json:"steady_capacity,omitempty"`
+	// HistoryCapacity takes its place for the history, if it is set. Other files can lower it further.
+	HistoryCapacity uint64 `json:"history_capacity,omitempty"`
 	// Allowance is how much mail the node takes whatever its capacity. So other files stop only a backlog.
 	Allowance uint64 `json:"allowance"`
 
@@ -60,7 +62,11 @@ const (
 // steady returns the steady capacity, or the capacity of a node that reports none.
 func (b *budget) steady() uint64 { return cmp.Or(b.SteadyCapacity, b.Capacity) }
 
-func (b *budget) floor() uint64 { return min(b.steady()/floorShare, maxFloor) }
+func (b *budget) historyCapacity() uint64 { return cmp.Or(b.HistoryCapacity, b.steady()) }
+
+func (b *budget) floor() uint64 { return floorOf(b.historyCapacity()) }
+
+func floorOf(capacity uint64) uint64 { return min(capacity/floorShare, maxFloor) }
 
 // load is the state as one budget counts it, in bytes.
 type load struct {
@@ -75,9 +81,12 @@ func (l load) total() uint64 {
 	return max(l.measured, l.leases+l.mail+l.tombstones+l.history+l.incidents+l.waste)
 }
 
-// essential returns the size of the state without all that gives way.
+// essential returns the size of the state without all that gives way, or will if the present capacity lasts.
 func (b *budget) essential(l load) uint64 {
-	kept := min(l.history, b.floor()) + min(l.incidents, b.floor()) + min(l.tombstones, b.steady()/tombstoneShare)
+	capacity := min(b.Capacity, b.steady())
+	floor := floorOf(capacity)
+
+	kept := min(l.history, floor) + min(l.incidents, floor) + min(l.tombstones, capacity/tombstoneShare)
 	return l.leases + l.mail + l.waste + kept
 }
 
@@ -106,7 +115,7 @@ func (b *budget) forTombstones(l load) uint64 {
 // spare returns what is left for the history and the ended incidents. They fill the state only up to
 // three quarters of the capacity, so that a burst of mail or leases finds free space.
 func (b *budget) spare(l load) uint64 {
-	return subOrZero(b.steady()/4*3, l.leases+l.mail+min(l.tombstones, b.forTombstones(l))+l.waste)
+	return subOrZero(b.historyCapacity()/4*3, l.leases+l.mail+min(l.tombstones, b.forTombstones(l))+l.waste)
 }
 
 // forHistory returns how large the history may be. It gives way before the ended incidents do.

@@ -19,6 +19,8 @@ const (
 	lastingBy = 0.05
 	// A disk that other files fill gets a warning when less than a tenth of it is free, and less than lowFree.
 	lowFree = 2 << 30
+	// fileSystemShare is the part of a disk that a file system may keep for itself and for root.
+	fileSystemShare = 8
 	// largeDemand is about what the largest message counts against mail-bytes.
 	largeDemand = 128 << 10
 )
@@ -118,8 +120,7 @@ func (b voterBudget) degreeOf(l load, factor float64, grants bool) degree {
 	return ample
 }
 
-// describe returns the shortage of a budget, with what takes most of it. Other files count if they take
-// half of the disk, and other memory if it has lowered the limit.
+// describe returns the shortage of a budget, with what takes most of it.
 func (b voterBudget) describe(l load, refuses string) wire.Shortage {
 	s := wire.Shortage{Node: b.nodeID(), Resource: b.side.resource(), Refuses: refuses, SizeBytes: b.Size}
 	consider := func(taker string, bytes uint64) {
@@ -134,13 +135,28 @@ func (b voterBudget) describe(l load, refuses string) wire.Shortage {
 	consider(wire.TakenByMail, l.mail)
 	consider(wire.TakenByHistory, l.history+l.incidents+l.tombstones)
 
-	switch {
-	case b.side == onDisk && b.Other > b.Size/2:
-		consider(wire.TakenByOtherFiles, b.Other)
-	case b.side == inMemory && b.Limit < memory.Limit(b.Size).ForState():
-		consider(wire.TakenByOtherMemory, b.Other)
+	outside := b.outsideTaker()
+	if outside == "" || b.Other <= s.TakenBytes {
+		return s
 	}
+
+	if s.TakenBytes > b.Allowance {
+		s.AlsoTakenBy = s.TakenBy
+		s.AlsoTakenBytes = s.TakenBytes
+	}
+	consider(outside, b.Other)
 	return s
+}
+
+// outsideTaker names what lowers a budget from outside the state, or returns "".
+func (b voterBudget) outsideTaker() string {
+	switch {
+	case b.side == onDisk && b.Other > b.Size/fileSystemShare:
+		return wire.TakenByOtherFiles
+	case b.side == inMemory && b.Limit < memory.Limit(b.Size).ForState():
+		return wire.TakenByOtherMemory
+	}
+	return ""
 }
 
 func scale(bytes uint64, factor float64) uint64 { return uint64(float64(bytes) * factor) }

@@ -1,6 +1,7 @@
 package space
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -56,9 +57,9 @@ func TestTrimThatIsNotWrittenYetIsNoWaste(t *testing.T) {
 	start := time.Now()
 	for i, step := range []struct{ estimate, written, used, want uint64 }{
 		{100, 120, 120, 20},
-		{50, 120, 200, 20},
-		{50, 120, 200, 20},
-		{50, 120, 200, 20},
+		{50, 120, 200, 10},
+		{50, 120, 200, 10},
+		{50, 120, 200, 10},
 		{50, 60, 60, 0},
 		{50, 60, 60, 10},
 	} {
@@ -135,4 +136,57 @@ func TestOtherMemoryLowersTheBudget(t *testing.T) {
 			t.Errorf("later: got %+v and %+v, want a lower steady capacity because of other memory", b.budget, got)
 		}
 	})
+}
+
+func TestShortageNamesOtherFilesBesideTheState(t *testing.T) {
+	const mib = 1 << 20
+	for _, c := range []struct {
+		other, mail uint64
+		want        string
+	}{
+		{other: 60, mail: 14, want: "other files (60 MiB), followed by undelivered mail (14 MiB): delete other files from that disk, start the readers"},
+		{other: 120, mail: 1, want: "other files (120 MiB): delete other files from that disk, or enlarge"},
+		{other: 18, mail: 20, want: "undelivered mail (20 MiB): start the readers"},
+		{other: 12, mail: 10, want: "undelivered mail (10 MiB): start the readers"},
+	} {
+		disk := voterBudget{&budget{Size: 128 * mib, Allowance: 2 * mib, Other: c.other * mib}, onDisk, &nodeSpace{Server: "n1/a"}}
+		if got := disk.describe(load{mail: c.mail * mib}, wire.RefusesMail).String(); !strings.Contains(got, "the largest part is "+c.want) {
+			t.Errorf("got %q, want %q", got, c.want)
+		}
+	}
+}
+
+func TestTrimDoesNotLowerTheLimitsAgainBeforeItIsWritten(t *testing.T) {
+	var meter wasteMeter
+	disk := diskOf(22 * mib)
+	disk[0].node.Used = 50 * mib
+	disk[0].Waste = 15 * mib
+
+	limitAt := func(estimate uint64) uint64 {
+		s := &state{Usage: registry.Usage{Events: listOf(estimate)}, stored: 50 * mib}
+		s.waste = meter.note(time.Now(), estimate, raftstore.StateSpace{Written: 50 * mib, Used: 51 * mib})
+		return fitHistory(disk, s).eventBytes
+	}
+
+	first := limitAt(35 * mib)
+	for _, estimate := range []uint64{25, 15, 11} {
+		if got := limitAt(estimate * mib); got < first/100*95 {
+			t.Errorf("with %d MiB left: got a limit of %d, want about the first one, %d", estimate, got, first)
+		}
+	}
+}
+
+func TestHistoryStopsNoGrantsOnADiskThatOtherFilesFill(t *testing.T) {
+	l := load{leases: mib, history: 20 * mib, tombstones: 10 * mib}
+	b := budget{Limit: 16 * mib, Capacity: 11 * mib, SteadyCapacity: 180 * mib}
+	if !b.takesLeases(l) {
+		t.Errorf("got %d essential bytes, want less than the limit of %d", b.essential(l), b.Limit)
+	}
+
+	// Ten minutes later.
+	b.SteadyCapacity = 96 * mib
+	b.HistoryCapacity = b.Capacity
+	if got := b.forHistory(l); got > b.Capacity {
+		t.Errorf("got %d bytes for the history, want at most the capacity of %d", got, b.Capacity)
+	}
 }

@@ -48,8 +48,10 @@ func (s *state) loadOn(b voterBudget) load {
 		return l
 	}
 
+	// A report may be older than a deletion, so it counts in proportion.
 	estimate := l.total()
-	waste := max(s.waste, min(b.Waste, estimate)) // the report may be older than a deletion
+	reported := scale(estimate, min(1, float64(b.Waste)/float64(max(1, subOrZero(b.node.Used, b.Waste)))))
+	waste := max(s.waste, min(b.Waste, reported))
 
 	// The history takes its part of the waste along when it gives way.
 	ofHistory := scale(l.history, min(1, float64(waste)/float64(max(1, estimate))))
@@ -63,8 +65,8 @@ func (s *state) loadOn(b voterBudget) load {
 const peakSpan = 3 * time.Second
 
 // wasteMeter compares state.db with the estimate. The file lags behind the replica, so it is compared with
-// the highest estimate of the last two spans. Otherwise each trim would look like waste, and cause the
-// next one. The zero value is ready.
+// the highest estimate of the last two spans, and the waste shrinks in proportion to the estimate. Otherwise
+// each trim would look like waste, and cause the next one. The zero value is ready.
 type wasteMeter struct {
 	mu             sync.Mutex
 	since          time.Time // when the current span began
@@ -86,5 +88,6 @@ func (m *wasteMeter) note(now time.Time, estimate uint64, disk raftstore.StateSp
 	}
 
 	m.current = max(m.current, estimate)
-	return subOrZero(disk.Written, max(m.current, m.older))
+	peak := max(m.current, m.older, 1)
+	return scale(subOrZero(disk.Written, peak), float64(estimate)/float64(peak))
 }

@@ -51,7 +51,7 @@ func (n *nodeSpace) budgets() (list []voterBudget) {
 // full, or every restart beside one full node would be an outage.
 func (n nodeSpace) whileSilent() nodeSpace {
 	lasting := func(b budget) budget {
-		return budget{Capacity: b.steady(), SteadyCapacity: b.steady(), Allowance: b.Allowance, Size: b.Size}
+		return budget{Capacity: b.steady(), SteadyCapacity: b.steady(), HistoryCapacity: b.HistoryCapacity, Allowance: b.Allowance, Size: b.Size}
 	}
 
 	n.silent = true
@@ -123,13 +123,14 @@ func (t *Tracker) ownSpace(s *state) *nodeSpace {
 	n.Free = disk.Free
 	n.MaxRestore = disk.MaxRestore
 	n.budget = budget{
-		Limit:          disk.Limit,
-		Capacity:       disk.Capacity,
-		SteadyCapacity: disk.SteadyCapacity,
-		Allowance:      disk.Allowance,
-		Size:           disk.Size,
-		Other:          disk.OtherFiles,
-		Waste:          s.waste,
+		Limit:           disk.Limit,
+		Capacity:        disk.Capacity,
+		SteadyCapacity:  disk.SteadyCapacity,
+		HistoryCapacity: disk.HistoryCapacity,
+		Allowance:       disk.Allowance,
+		Size:            disk.Size,
+		Other:           disk.OtherFiles,
+		Waste:           s.waste,
 	}
 	return n
 }
