@@ -232,6 +232,8 @@ func (s *limitedSoak) hasSpaceIncident() bool {
 
 func (s *limitedSoak) await(what string, condition func() bool) {
 	s.t.Helper()
+	s.t.Logf("%3.0f s: waiting until %s", time.Since(s.began).Seconds(), what)
+
 	for deadline := time.Now().Add(soakPatience); !condition(); pass(context.Background(), 250*time.Millisecond) {
 		s.checkRunning()
 		if time.Now().After(deadline) {
