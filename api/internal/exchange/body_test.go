@@ -14,7 +14,7 @@ import (
 )
 
 func TestHeartbeatsHaveCapacityThatOtherBodiesCannotTake(t *testing.T) {
-	for limit, wantMiB := range map[memory.Limit]int{0: 16, 1 << 30: 4, 64 << 20: 2} {
+	for limit, wantMiB := range map[memory.Limit]int{0: 16, 2 << 30: 8, 1 << 30: 4, 64 << 20: 4} {
 		t.Run(fmt.Sprint(limit), func(t *testing.T) { checkCapacityOfBodies(t, limit, wantMiB) })
 	}
 }
