@@ -81,7 +81,7 @@ func TestFiveVotersScaledToThreeSurviveAnotherFailure(t *testing.T) {
 
 		c.must(c.awaitLeader().RemoveNode(c.t.Context(), "n5"))
 		p.expect(15*time.Second, "node n5 is no longer expected")
-		p.expectMissing(wire.Voters{Total: 3})
+		p.expectMissing(wire.Voters{Total: 4})
 	})
 }
 
