@@ -34,7 +34,7 @@ allowedHosts: []
 clusterDomain: cluster.local
 
 # The volume of each node. An empty storageClass means the default class.
-# Allow six times the pending mail that you expect: with 10Gi, messages are refused from 1.8 GiB.
+# The cluster fits itself to it: 10Gi hold 1.9 GiB of leases, mail and history.
 storage:
   size: 10Gi
   storageClass: ""
@@ -46,7 +46,7 @@ backups:
   size: 20Gi
   storageClass: ""
 
-# The limit allows for 750 MB of requests in flight and about 500,000 leases. A CPU limit would delay heartbeats.
+# The cluster fits itself to the memory limit: 1Gi holds about 500,000 leases. A CPU limit would delay heartbeats.
 resources:
   requests:
     cpu: 100m
