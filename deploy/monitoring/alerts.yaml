@@ -121,9 +121,9 @@ groups:
 
   - name: rollcall-nodes
     rules:
-      # Only the leader has the series, so the ranges bridge an election.
+      # Only the leader reports a shortage, so the ranges bridge an election.
       - alert: RollcallOutOfSpace
-        expr: max by (job) (max_over_time(rollcall_space_shortage{refuses!="nothing"}[2m]))
+        expr: max by (job) (max_over_time(rollcall_space_shortage[2m])) >= 2
         for: 3m
         labels: {severity: critical}
         annotations:
@@ -131,7 +131,7 @@ groups:
           runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalloutofspace
 
       - alert: RollcallLowOnMemory
-        expr: max by (job) (max_over_time(rollcall_space_shortage{resource="memory"}[2m]))
+        expr: max by (job) (max_over_time(rollcall_space_shortage{resource="memory"}[2m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -311,10 +311,10 @@ tests:
     interval: 1m
     input_series:
       # The leader of a changes while it refuses writes. b refuses them only for a moment.
-      - {series: 'rollcall_space_shortage{job="a", instance="n1", node="n1", resource="disk", refuses="grants"}', values: 1x1 stale}
-      - {series: 'rollcall_space_shortage{job="a", instance="n2", node="n1", resource="disk", refuses="grants"}', values: _x3 1x16}
-      - {series: 'rollcall_space_shortage{job="b", instance="n1", node="n1", resource="memory", refuses="mail"}', values: 1 stale}
-      - {series: 'rollcall_space_shortage{job="b", instance="n1", node="n1", resource="memory", refuses="nothing"}', values: _ 1x19}
+      - {series: 'rollcall_space_shortage{job="a", instance="n1", resource="disk"}', values: 3x1 0x18}
+      - {series: 'rollcall_space_shortage{job="a", instance="n2", resource="disk"}', values: 0x2 3x17}
+      - {series: 'rollcall_space_shortage{job="a", instance="n2", resource="memory"}', values: 0x20}
+      - {series: 'rollcall_space_shortage{job="b", instance="n1", resource="memory"}', values: 2 1x19}
       # Two are full, and one of these nodes restarts.
       - {series: 'rollcall_store_disk_full{job="a", instance="n1"}', values: 1x2 stale 1x16}
       - {series: 'rollcall_store_disk_full{job="a", instance="n2"}', values: 0x3 1x16}

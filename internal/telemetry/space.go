@@ -1,16 +1,16 @@
 package telemetry
 
 import (
-	"cmp"
-
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rollcall/rollcall/api/wire"
 )
 
 var spaceShortage = describe("space_shortage",
-	"1 for each disk, memory limit or setting that is short, as the leader sees it. The label refuses is nothing, mail or grants; node is empty for mail-bytes.",
-	"node", "resource", "refuses", "taken_by")
+	"On the leader, how short the disks, the memory or mail-bytes are: 1 for a warning, 2 if mail is refused, and 3 if grants are, too. Otherwise 0.", "resource")
+
+// degreeByRefusal has the values of spaceShortage.
+var degreeByRefusal = map[string]int{"": 1, wire.RefusesMail: 2, wire.RefusesGrants: 3}
 
 // Shortages returns what the cluster lacks, and is a collector of that.
 type Shortages func() []wire.Shortage
@@ -20,13 +20,13 @@ func (Shortages) Describe(ch chan<- *prometheus.Desc) { send(ch, spaceShortage) 
 
 // Collect implements prometheus.Collector.
 func (read Shortages) Collect(ch chan<- prometheus.Metric) {
-	seen := map[[4]string]bool{} // two incarnations of a node can report, and a repeated series fails the scrape
+	worst := map[string]int{wire.ResourceDisk: 0, wire.ResourceMemory: 0, wire.ResourceMailBytes: 0}
 	for _, s := range read() {
-		labels := [4]string{s.Node, s.Resource, cmp.Or(s.Refuses, "nothing"), s.TakenBy}
-		if !seen[labels] {
-			seen[labels] = true
-			ch <- gauge(spaceShortage, 1, labels[:]...)
-		}
+		worst[s.Resource] = max(worst[s.Resource], degreeByRefusal[s.Refuses])
+	}
+
+	for resource, degree := range worst {
+		ch <- gauge(spaceShortage, degree, resource)
 	}
 }
 
