@@ -155,8 +155,12 @@ func (f *Feed) advance() {
 			if r.Version().Reaches(f.version) { // else a snapshot or a backup has replaced the replica
 				events, kept = r.EventsAfter(f.upTo, viewStep)
 			}
-			f.version, f.oldest, revision = r.Version(), r.OldestEvent(), r.Revision()
-			f.origin, f.indexOrigin = r.Origin(), r.IndexOrigin()
+
+			f.version = r.Version()
+			f.oldest = r.OldestEvent()
+			f.origin = r.Origin()
+			f.indexOrigin = r.IndexOrigin()
+			revision = r.Revision()
 		})
 		if !kept {
 			f.from, f.upTo, f.changes, f.size = revision, revision, nil, tally{}

@@ -89,7 +89,8 @@ func (c *statusCommand) parse(args []string) (kind, name string, err error) {
 	if len(args) > 0 {
 		kind = thing.ParseKind(args[0])
 	}
-	if (kind == thing.Mail || kind == thing.Space || kind == thing.Bootstrap) && len(args) == 1 { // many a service has such a name
+	mayNameAService := kind == thing.Mail || kind == thing.Space || kind == thing.Bootstrap
+	if mayNameAService && len(args) == 1 {
 		kind = ""
 	}
 	if kind == "" || len(args) == 2 {

@@ -15,7 +15,10 @@ func (l *Leader) cover(ctx context.Context, first bool) {
 	o := ledger.Observation{Retention: source.retention}
 	source.view(func(r *registry.Replica, _ time.Duration) {
 		clusterMS, wall := r.Now()
-		o.Now, o.Offset, o.Origin = wall, wall-int64(clusterMS), int64(r.Origin()/registry.FirstRevision(1))
+		o.Now = wall
+		o.Offset = wall - int64(clusterMS)
+		o.Origin = int64(r.Origin() / registry.FirstRevision(1))
+
 		if first {
 			o.Began = cmp.Or(max(r.CensusMark().BaseAt(), o.Origin), wall)
 		}
