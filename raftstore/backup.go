@@ -7,8 +7,9 @@ import (
 	"io"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/rollcall/rollcall/internal/lib/memory"
-	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/pages"
@@ -105,7 +106,7 @@ func checkBackupWithin(f io.ReaderAt, size int64, limit memory.Limit) (BackupInf
 		return checkLoadable(f, size, &heapGuard{limit: limit})
 	})
 	if errors.Is(err, ErrNoMemory) {
-		err = fmt.Errorf("%w (%s in all): give the nodes more memory, or restore it into a new cluster", ErrNoMemory, words.Size(uint64(limit)))
+		err = fmt.Errorf("%w (%s in all): give the nodes more memory, or restore it into a new cluster", ErrNoMemory, humanize.IBytes(uint64(limit)))
 	}
 	return info, err
 }

@@ -40,7 +40,7 @@ const (
 const (
 	SourceReceiver    = "receiver"    // a receiver of notifications fails; the kind is SubjectNode
 	SourceSpace       = "space"       // the cluster has a Shortage; the kind is SubjectNode, and the name is "cluster"
-	SourceBootstrap   = "bootstrap"   // one of Cluster.UnsafeNodes; the kind is SubjectNode
+	SourceBootstrap   = "bootstrap"   // a node has Node.BootstrapsAlone beside others that could vote; the kind is SubjectNode
 	SourceCertificate = "certificate" // a checked certificate expires soon; the kind is SubjectInstance
 	SourceJob         = "job"         // a job has a Warning, or is overdue while a registered lease has its id; the kind is SubjectJob
 	SourceCheck       = "check"       // a check of an instance or a machine has warned for the grace period; the kind is SubjectInstance

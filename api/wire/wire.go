@@ -438,7 +438,7 @@ type Node struct {
 	Version       string `json:"version"`
 	DiskFull      bool   `json:"disk_full,omitempty"` // the node's disk is nearly full
 	DiskSlow      bool   `json:"disk_slow,omitempty"` // writes to the node's disk take more than 200 ms
-	// BlocksMail says that messages are refused, because the state has reached the capacity of the node's disk.
+	// BlocksMail says that messages are refused, because the state has reached the capacity of the node's disk or memory.
 	BlocksMail bool `json:"blocks_mail,omitempty"`
 	// BootstrapsAlone says that the node could bootstrap a cluster by itself if it lost its data.
 	BootstrapsAlone bool `json:"bootstraps_alone,omitempty"`

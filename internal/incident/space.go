@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/advice"
 )
 
 // spaceSubject is the name of the one subject that all shortages share, because
@@ -19,11 +20,11 @@ func SpaceFindings(shortages []wire.Shortage) map[string]Finding {
 
 	worst := shortages[0]
 	f := Finding{Source: wire.SourceSpace, Warning: worst.Refuses == "", Topic: worst.Refuses}
-	f.Text = "is " + f.SpaceState() + ": " + worst.String()
+	f.Text = "is " + f.SpaceState() + ": " + advice.Shortage(worst)
 
 	var others []string
 	for _, s := range shortages[1:] {
-		others = append(others, s.Where())
+		others = append(others, advice.ShortResource(s))
 	}
 	if len(others) > 0 {
 		slices.Sort(others)

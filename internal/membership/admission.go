@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"log/slog"
 
-	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/advice"
 	"github.com/rollcall/rollcall/raftstore"
 )
 
@@ -42,7 +42,7 @@ func (m *Membership) reportAdmission(processes []gossip.Member, servers []raftst
 }
 
 func whyNotAdmitted(first string) string {
-	return fmt.Sprintf("because %s %s: %s", first, wire.RiskOfBootstrapsAlone, wire.CureBootstrapsAlone(first))
+	return fmt.Sprintf("because %s %s: %s", first, advice.BootstrapRisk, advice.BootstrapCure(first))
 }
 
 // waitsForAdmission returns what a new node waits for, in the form of Membership.Waits, if a sole

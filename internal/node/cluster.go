@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/advice"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/peer"
@@ -68,14 +69,19 @@ func (n *Node) LocalCluster() (wire.Cluster, error) {
 
 // findUnsafeNodes returns the findings of wire.SourceBootstrap, by node id.
 func (n *Node) findUnsafeNodes() map[string]incident.Finding {
-	c, err := n.LocalCluster()
+	nodes, err := n.members.Nodes(n.serverID)
 	if err != nil {
 		return nil // the findings stand until the next poll
 	}
 
+	c := new(wire.Cluster)
+	for _, v := range nodes {
+		c.Nodes = append(c.Nodes, wire.Node{ID: v.ID, Role: v.Role, Gossip: v.Gossip, BootstrapsAlone: v.BootstrapsAlone})
+	}
+
 	found := make(map[string]incident.Finding)
-	for _, id := range c.UnsafeNodes() {
-		found[id] = incident.Finding{Warning: true, Text: wire.RiskOfBootstrapsAlone + ": " + wire.CureBootstrapsAlone(id)}
+	for _, id := range advice.UnsafeNodes(c) {
+		found[id] = incident.Finding{Warning: true, Text: advice.BootstrapRisk + ": " + advice.BootstrapCure(id)}
 	}
 	return found
 }

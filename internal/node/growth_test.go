@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/advice"
 	"github.com/rollcall/rollcall/internal/node/config"
 )
 
@@ -43,10 +44,10 @@ func TestFirstNodeAdmitsVotersOnceItsSettingsAreSafe(t *testing.T) {
 				c.start(2, 0, testHost(1))
 				c.start(3, 3, testHost(1))
 				sleep(5 * time.Second)
-				c.expectNotAdmitted(wire.CureBootstrapsAlone("n1"), "n2", "n3")
+				c.expectNotAdmitted(advice.BootstrapCure("n1"), "n2", "n3")
 				view, err := n1.LocalCluster()
 				c.check(err)
-				if waiting, first := view.WaitingNodes(); first != "n1" || !slices.Equal(waiting, []string{"n2", "n3"}) {
+				if waiting, first := advice.WaitingNodes(&view); first != "n1" || !slices.Equal(waiting, []string{"n2", "n3"}) {
 					t.Errorf("got %v waiting for %q, want n2 and n3 waiting for n1", waiting, first)
 				}
 
@@ -130,7 +131,7 @@ func TestFollowerWithUnsafeSettingsHasAnIncidentUntilTheyAreFixed(t *testing.T) 
 		}
 		sleep(5 * time.Second)
 
-		want := "node n1 " + wire.RiskOfBootstrapsAlone + ": " + wire.CureBootstrapsAlone("n1")
+		want := "node n1 " + advice.BootstrapRisk + ": " + advice.BootstrapCure("n1")
 		open := c.listIncidents(c.nodes["n1"], "").Incidents
 		if len(open) != 1 || open[0].Summary != want || open[0].Severity != wire.SeverityWarning {
 			t.Fatalf("got %+v, want the warning %q", open, want)

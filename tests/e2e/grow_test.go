@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/advice"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
@@ -37,7 +37,7 @@ func TestGrownClusterSurvivesTheDiskOfItsFirstNode(t *testing.T) {
 		return err == nil
 	})
 
-	cure := wire.CureBootstrapsAlone("n1")
+	cure := advice.BootstrapCure("n1")
 	expectCure := func(p *process, args ...string) {
 		eventually(t, 20*time.Second, strings.Join(args, " ")+" on "+p.id+" gives the flags", func() bool {
 			out, _ := cluster{p}.command(args...)

@@ -24,6 +24,7 @@ const layers = `
 internal/tools/testenv internal/tools/flakes internal/tools/progress:
 docs api/dashboard:
 api/wire:
+internal/advice: api/wire
 registry/wheel internal/tableid:
 registry/internal/digest registry/internal/ordered registry/internal/record registry/internal/slotset:
 registry/internal/core: registry/internal/record
@@ -54,7 +55,7 @@ internal/sdk/credentials: clientsdk internal/sdk/transport
 clientsdk/outbox: clientsdk api/wire raftstore/pages internal/sdk/*
 internal/catalog: api/wire registry
 internal/catalog/ownhost:
-internal/incident: api/wire registry internal/catalog
+internal/incident: api/wire registry internal/catalog internal/advice
 internal/webhook internal/incident/notify/notifytest:
 internal/incident/notify: api/wire internal/catalog internal/incident internal/webhook
 internal/incident/ledger: api/wire registry internal/incident internal/tableid
@@ -69,7 +70,7 @@ api/internal/backend api/internal/pagecache: api/wire registry registry/watch
 api/internal/codec api/internal/ratelimit api/internal/rtt api/internal/tenancy api/internal/trace api/internal/workers: api/wire
 api/internal/admission:
 api/internal/render: api/internal/* api/wire registry registry/watch
-api/internal/problem api/internal/backend/backendtest: api/internal/* api/wire registry registry/watch internal/tools/replicatest
+api/internal/problem api/internal/backend/backendtest: api/internal/* api/wire registry registry/watch internal/tools/replicatest internal/advice
 api/internal/budget: api/internal/*
 api/internal/params api/internal/metrics: internal/job api/internal/* api/wire registry registry/watch internal/catalog
 api/internal/ticket: api/internal/* api/wire
@@ -93,7 +94,7 @@ api/dns api/consul: api api/consul/internal/* api/internal/* api/wire registry i
 internal/secret: api/wire
 internal/peer: internal/secret
 internal/collector: registry
-internal/membership: api/wire gossip raftstore internal/peer
+internal/membership: internal/advice gossip raftstore internal/peer
 internal/tools/history: api/wire
 internal/backup: api/wire raftstore
 api/internal/scenario_test:
@@ -101,10 +102,10 @@ internal/service: api api/wire internal/secret
 internal/node/audit internal/node/pulse: registry
 internal/node/forward internal/node/leader internal/node/recovery: api/wire raftstore registry internal/collector internal/peer
 internal/node/lifecycle: gossip internal/peer
-internal/node/space: api api/wire raftstore registry internal/collector internal/membership internal/peer
+internal/node/space: api api/wire raftstore registry internal/collector internal/membership internal/peer internal/advice
 internal/node/backups: api api/wire raftstore registry internal/backup internal/collector internal/node/forward internal/node/space
 internal/node/config: api api/consul api/dns api/wire gossip raftstore registry internal/backup internal/incident/* internal/membership internal/peer internal/secret
-internal/node: internal/node/* api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/catalog/ownhost internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/*
+internal/node: internal/node/* api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/catalog/ownhost internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/* internal/advice
 clientsdk/rollcalltest: api/wire clientsdk internal/node internal/node/config registry internal/sdk/*
 internal/agent/probe: clientsdk internal/catalog internal/sdk/*
 internal/agent/state: internal/agent/probe internal/catalog
@@ -133,10 +134,10 @@ internal/cli/alert: internal/webhook internal/cli/* api/wire clientsdk internal/
 internal/settings: internal/incident/receivers internal/cli/* internal/node/config internal/secret api api/wire
 internal/cli/lease: internal/incident internal/job internal/agent/probe internal/cli/* api/wire clientsdk clientsdk/admin internal/catalog internal/sdk/*
 internal/cli/query internal/cli/mail: internal/webhook internal/incident internal/incident/* internal/cli/* api/wire clientsdk internal/catalog internal/sdk/*
-internal/cli/incidents internal/cli/status: internal/cli/* clientsdk api/wire internal/catalog internal/incident internal/sdk/*
-internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node/recovery internal/secret internal/backup raftstore registry internal/sdk/*
+internal/cli/incidents internal/cli/status: internal/cli/* clientsdk api/wire internal/catalog internal/incident internal/sdk/* internal/advice
+internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node/recovery internal/secret internal/backup raftstore registry internal/sdk/* internal/advice
 internal/cli/bench: internal/cli/* internal/tools/loadgen internal/sdk/credentials
-internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/catalog internal/membership internal/secret internal/backup internal/settings internal/sdk/*
+internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/catalog internal/membership internal/secret internal/backup internal/settings internal/sdk/* internal/advice
 internal/cli/server: internal/cli/* api clientsdk internal/demo internal/node internal/node/config internal/settings internal/membership internal/secret internal/service internal/sdk/*
 internal/cli/agent: internal/cli/* api/consul api/wire internal/agent internal/agent/failover internal/agent/link internal/catalog internal/service internal/settings
 internal/cli: internal/cli/* clientsdk internal/settings internal/sdk/*

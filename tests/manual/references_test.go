@@ -20,7 +20,7 @@ var foreignNames = []string{
 	"concurrency.Mutex", // etcd
 	"NoSync",            // bbolt
 	"VerifyLeader",      // hashicorp/raft
-	"Ki", "Web",         // values in examples
+	"Ki", "KiB", "Web",  // values in examples
 	"--nodes",                                         // docs/examples/chat
 	"tlsSecret", "notifySecret", "podMonitor.enabled", // the Helm chart
 	"extraEnv", "extraVolumes", "extraVolumeMounts", "initContainers", "nodeSelector", "spread.keepApart", "quorumWaitSeconds",

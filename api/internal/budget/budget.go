@@ -14,12 +14,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/ratelimit"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/internal/lib/memory"
-	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
 const (
@@ -276,7 +277,7 @@ func (b *Budget) await(ctx context.Context, h *Hold, c claim) error {
 
 // refusal returns the error for a caller that has waited in vain for the account full.
 func (b *Budget) refusal(caller, full *account) error {
-	who, size := "this caller", words.Size(uint64(full.limit))
+	who, size := "this caller", humanize.IBytes(uint64(full.limit))
 	switch {
 	case full == &b.node:
 		return fmt.Errorf("%w: this node has %s of %s in flight; try again, or use another node", backend.ErrOverloaded, size, b.name)

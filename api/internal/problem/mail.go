@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/advice"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -55,7 +56,7 @@ func OverMailBytes(totals registry.MailTotals, size int) error {
 		Resource: wire.ResourceMailBytes, Refuses: wire.RefusesMail, SizeBytes: totals.LimitBytes,
 		TakenBy: wire.TakenByMail, TakenBytes: totals.Bytes,
 	}
-	return wire.NewProblem(wire.CodeMailboxFull, shortage.String())
+	return wire.NewProblem(wire.CodeMailboxFull, advice.Shortage(shortage))
 }
 
 func overOwnerMail(c *registry.Deliver, format string, args ...any) error {

@@ -10,12 +10,12 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/advice"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
@@ -74,7 +74,7 @@ func findMemberView(ctx context.Context, config clientsdk.Config) (*wire.Cluster
 }
 
 func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
-	waiting, _ := c.WaitingNodes()
+	waiting, _ := advice.WaitingNodes(c)
 	if c.ClusterID == "" && len(waiting) > 0 {
 		fmt.Fprint(w, "the node that responded belongs to no cluster yet\n\n")
 	} else if c.ClusterID == "" {
@@ -93,22 +93,23 @@ func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
 	if c.ClusterID == "" && len(c.Nodes) > 1 && len(waiting) == 0 {
 		fmt.Fprint(w, "\nThe node that responded has no data, and cannot tell whether the others have any: run rollcall doctor before you empty a data directory\n")
 	}
+	full := advice.OtherFullDisks(c)
 	for _, n := range c.Nodes {
 		if n.LostVoterData {
 			fmt.Fprintf(w, "\n%s: it was a voter, and has returned without its data\n", render.Printable(n.ID))
 		}
-		if n.DiskFull && !slices.ContainsFunc(c.Shortages, func(s wire.Shortage) bool { return s.IsDiskOf(n.ID) }) {
+		if slices.Contains(full, n.ID) {
 			fmt.Fprintf(w, "\n%s: its disk is nearly full\n", render.Printable(n.ID))
 		}
 		if n.DiskSlow {
 			fmt.Fprintf(w, "\n%s: its disk is slow, writes take more than 200 ms\n", render.Printable(n.ID))
 		}
 	}
-	for _, id := range c.UnsafeNodes() {
-		fmt.Fprintf(w, "\n%s\n%s\n", render.Printable(ExplainUnsafeNode(c, id)), render.Printable(wire.CureBootstrapsAlone(id)))
+	for _, id := range advice.UnsafeNodes(c) {
+		fmt.Fprintf(w, "\n%s\n%s\n", render.Printable(advice.UnsafeNode(c, id)), render.Printable(advice.BootstrapCure(id)))
 	}
 	for _, s := range c.Shortages {
-		fmt.Fprintf(w, "\n%s\n", render.Printable(s.String()))
+		fmt.Fprintf(w, "\n%s\n", render.Printable(advice.Shortage(s)))
 	}
 	if c.RulesBlocked != nil {
 		problem, advice := ExplainBlockedRules(c)
@@ -121,22 +122,13 @@ func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
 	return printHolds(w, c.Protection.Holds)
 }
 
-// ExplainUnsafeNode says what follows from the settings of one of c.UnsafeNodes.
-func ExplainUnsafeNode(c *wire.Cluster, id string) string {
-	problem := id + " " + wire.RiskOfBootstrapsAlone
-	if waiting, first := c.WaitingNodes(); first == id {
-		return problem + ", so these nodes wait to be admitted: " + strings.Join(waiting, ", ")
-	}
-	return problem + ", and a lock could then have two holders"
-}
-
 // explainNodes says what the table cannot show about the nodes without a vote.
 func explainNodes(cmd *cobra.Command, c *wire.Cluster) {
 	if c.Leader == "" {
 		return
 	}
 
-	waiting, _ := c.WaitingNodes()
+	waiting, _ := advice.WaitingNodes(c)
 	for _, n := range c.Nodes {
 		id, joining := render.Printable(n.ID), n.Role == "joining"
 		isBehind := n.LastContactMS < command.StaleAfter.Milliseconds() && n.StalenessMS != nil && *n.StalenessMS > command.StaleAfter.Milliseconds()

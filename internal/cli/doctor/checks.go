@@ -11,13 +11,15 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/advice"
 	"github.com/rollcall/rollcall/internal/cli/cluster"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/disk"
-	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
@@ -123,8 +125,8 @@ func connectError(err error) error {
 func (e *examination) checkServing(name string) []finding {
 	v := e.nodes[name]
 	if c := e.clusterView(); c != nil && v.unready != nil {
-		if waiting, first := c.WaitingNodes(); slices.Contains(waiting, name) {
-			return []finding{{verdictFail, "ready", name + " is not ready, because " + first + " does not admit it", wire.CureBootstrapsAlone(first)}}
+		if waiting, first := advice.WaitingNodes(c); slices.Contains(waiting, name) {
+			return []finding{{verdictFail, "ready", name + " is not ready, because " + first + " does not admit it", advice.BootstrapCure(first)}}
 		}
 	}
 	return []finding{v.checkReady(), v.checkStaleness()}
@@ -296,8 +298,8 @@ func (e *examination) checkMembers(c *wire.Cluster) (out []finding) {
 
 // checkJoin names the nodes that could split the cluster after losing their disks.
 func checkJoin(c *wire.Cluster) (out []finding) {
-	for _, id := range c.UnsafeNodes() {
-		out = append(out, finding{verdictWarn, "join", cluster.ExplainUnsafeNode(c, id), wire.CureBootstrapsAlone(id)})
+	for _, id := range advice.UnsafeNodes(c) {
+		out = append(out, finding{verdictWarn, "join", advice.UnsafeNode(c, id), advice.BootstrapCure(id)})
 	}
 	return out
 }
@@ -406,11 +408,11 @@ func checkSpace(dir string) finding {
 	}
 
 	// A running node also counts the space for a copy of its state, and reports that as a shortage.
-	found := fmt.Sprintf("%s of %s are free on the disk of %s", words.Size(free), words.Size(total), dir)
+	found := fmt.Sprintf("%s of %s are free on the disk of %s", humanize.IBytes(free), humanize.IBytes(total), dir)
 	switch {
 	case free < min(total/20, 64<<20):
 		return finding{verdictFail, "disk", found + ", which is too little for a node", "free some space"}
-	case free < min(total/10, 2<<30):
+	case disk.IsLow(free, total):
 		return finding{verdictWarn, "disk", found, "free some space: if most voters lack it, grants are refused"}
 	default:
 		return finding{verdictOK, "disk", found, ""}

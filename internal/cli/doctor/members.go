@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/advice"
 	"github.com/rollcall/rollcall/internal/cli/cluster"
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
@@ -63,7 +64,7 @@ func (e *examination) isExplainedByLostData(t wire.FailingTask) bool {
 // checkVotes explains why nodes that run have no vote.
 func (e *examination) checkVotes(c *wire.Cluster) (out []finding) {
 	var emptied, spares []string
-	waiting, _ := c.WaitingNodes()
+	waiting, _ := advice.WaitingNodes(c)
 	for i := range c.Nodes {
 		switch n := &c.Nodes[i]; {
 		case n.LostVoterData:

@@ -1,17 +1,16 @@
 package doctor
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/advice"
 )
 
-// checkShortages reports the shortages of the cluster, and the nearly full disks that no shortage names. Those are
-// the disks of nodes without a vote.
+// checkShortages reports the shortages of the cluster, and the nearly full disks that no shortage names.
 func checkShortages(c *wire.Cluster) (out []finding) {
 	for _, s := range c.Shortages {
-		f := finding{verdictFail, s.Resource, s.Problem(), s.Cure()}
+		f := finding{verdictFail, s.Resource, advice.ShortageProblem(s), advice.ShortageCure(s)}
 		if s.Refuses == "" {
 			f.Verdict = verdictWarn
 		}
@@ -21,13 +20,7 @@ func checkShortages(c *wire.Cluster) (out []finding) {
 		out = append(out, f)
 	}
 
-	var full []string
-	for _, n := range c.Nodes {
-		if n.DiskFull && !slices.ContainsFunc(c.Shortages, func(s wire.Shortage) bool { return s.IsDiskOf(n.ID) }) {
-			full = append(full, n.ID)
-		}
-	}
-	if len(full) > 0 {
+	if full := advice.OtherFullDisks(c); len(full) > 0 {
 		out = append(out, finding{verdictWarn, "disk", "the disk is nearly full on " + strings.Join(full, ", "), "free some space there"})
 	}
 	return out

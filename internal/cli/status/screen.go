@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/advice"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/lib/thing"
 	"github.com/rollcall/rollcall/internal/lib/words"
@@ -107,7 +108,7 @@ func (c *statusCommand) explainRefusal(s *summary) []string {
 	if slices.ContainsFunc(s.Trouble, func(t wire.Thing) bool { return t.Kind == thing.Space && t.State == thing.Full }) {
 		return nil
 	}
-	return wrap("  "+printable(s.Verdict.Shortage.String()), c.limit(c.width), len("  "))
+	return wrap("  "+printable(advice.Shortage(*s.Verdict.Shortage)), c.limit(c.width), len("  "))
 }
 
 // kindRows returns a row for each everyday kind, and one for all others.

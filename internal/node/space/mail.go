@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/advice"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -70,7 +71,7 @@ func (t *Tracker) refuseMail(s wire.Shortage) error {
 	const warnEvery = 60 // seconds
 	last, now := t.mailGate.warned.Load(), time.Now().Unix()
 	if now-last >= warnEvery && t.mailGate.warned.CompareAndSwap(last, now) {
-		t.cfg.Logger.Warn(s.String(), "node", s.Node, "resource", s.Resource)
+		t.cfg.Logger.Warn(advice.Shortage(s), "node", s.Node, "resource", s.Resource)
 	}
 	return refusal{s}
 }

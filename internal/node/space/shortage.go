@@ -7,6 +7,8 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/advice"
+	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/internal/lib/memory"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -17,8 +19,6 @@ const (
 	warnFrom = 0.8
 	// A shortage lasts until the state could grow by lastingBy without it, so that incidents do not flap.
 	lastingBy = 0.05
-	// A disk that other files fill gets a warning when less than a tenth of it is free, and less than lowFree.
-	lowFree = 2 << 30
 	// fileSystemShare is the part of a disk that a file system may keep for itself and for root.
 	fileSystemShare = 8
 	// largeDemand is about what the largest message counts against mail-bytes.
@@ -114,7 +114,7 @@ func (b voterBudget) degreeOf(l load, factor float64, grants bool) degree {
 		return refusesMail
 	case b.isFull(l), b.essential(l) > scale(b.Capacity, warnFrom):
 		return warned
-	case b.side == onDisk && b.Other > b.Size/2 && b.node.Free < scale(min(b.Size/10, lowFree), factor):
+	case b.side == onDisk && b.Other > b.Size/2 && disk.IsLow(scale(b.node.Free, 1/factor), b.Size): // other files fill it
 		return warned
 	}
 	return ample
@@ -171,6 +171,8 @@ func (l load) scaled(factor float64) load {
 // refusal is api.ErrDiskFull with the sentence of a shortage.
 type refusal struct{ shortage wire.Shortage }
 
-func (r refusal) Error() string { return api.ErrOverloaded.Error() + ": " + r.shortage.String() }
+func (r refusal) Error() string {
+	return api.ErrOverloaded.Error() + ": " + advice.Shortage(r.shortage)
+}
 
 func (refusal) Unwrap() error { return api.ErrDiskFull }

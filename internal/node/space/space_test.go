@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/advice"
 	"github.com/rollcall/rollcall/internal/lib/memory"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
@@ -150,7 +151,7 @@ func TestShortageNamesOtherFilesBesideTheState(t *testing.T) {
 		{other: 12, mail: 10, want: "undelivered mail (10 MiB): start the readers"},
 	} {
 		disk := voterBudget{&budget{Size: 128 * mib, Allowance: 2 * mib, Other: c.other * mib}, onDisk, &nodeSpace{Server: "n1/a"}}
-		if got := disk.describe(load{mail: c.mail * mib}, wire.RefusesMail).String(); !strings.Contains(got, "the largest part is "+c.want) {
+		if got := advice.Shortage(disk.describe(load{mail: c.mail * mib}, wire.RefusesMail)); !strings.Contains(got, "the largest part is "+c.want) {
 			t.Errorf("got %q, want %q", got, c.want)
 		}
 	}

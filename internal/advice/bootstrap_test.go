@@ -1,6 +1,10 @@
-package wire
+package advice
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
 
 func TestSoleVoterIsUnsafeOnlyBesideANodeThatCouldVote(t *testing.T) {
 	for _, c := range []struct {
@@ -12,8 +16,8 @@ func TestSoleVoterIsUnsafeOnlyBesideANodeThatCouldVote(t *testing.T) {
 		{"joining", "alive", 1},
 		{"voter", "dead", 1},
 	} {
-		cluster := Cluster{Nodes: []Node{{ID: "n1", Role: "leader", BootstrapsAlone: true}, {ID: "n2", Role: c.role, Gossip: c.gossip}}}
-		if got := cluster.UnsafeNodes(); len(got) != c.want {
+		cluster := wire.Cluster{Nodes: []wire.Node{{ID: "n1", Role: "leader", BootstrapsAlone: true}, {ID: "n2", Role: c.role, Gossip: c.gossip}}}
+		if got := UnsafeNodes(&cluster); len(got) != c.want {
 			t.Errorf("beside a node that is %s and %s: got the unsafe nodes %q, want %d", c.role, c.gossip, got, c.want)
 		}
 	}
