@@ -89,6 +89,7 @@ func TestScalingLosesNothing(t *testing.T) {
 	wantRefusal(t, r.apply("replicas=3"), "cannot lower replicas")
 	r.removeNode(pods[4])
 	r.removeNode(pods[3])
+	r.kubectl("wait", "pod", "rollcall-3", "rollcall-4", "--for=condition=Ready=false")
 	await(t, func() error { return r.apply("replicas=3,spread.keepApart=false") })
 	r.awaitPods(3)
 	r.awaitVoters(3)
