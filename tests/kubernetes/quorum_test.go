@@ -39,6 +39,7 @@ func TestRolloutKeepsTheQuorum(t *testing.T) {
 	holders := []*holder{r.startServiceHolder(), r.startListHolder("")}
 
 	uncordon := r.keepDown(pods[0])
+	r.kubectl("cordon", pods[2].machine) // the scheduler ignores a terminating pod, and would start the first one beside it
 	r.kubectl("rollout", "restart", "statefulset/rollcall")
 	r.awaitDelayedStop(pods[2])
 	for i, address := range []string{r.serviceAddress(), "https://rollcall-2.rollcall-nodes:7700"} {
@@ -48,6 +49,7 @@ func TestRolloutKeepsTheQuorum(t *testing.T) {
 	_, err := r.exec(pods[2].name, "", "healthcheck", "--addr", "http://localhost:7703")
 	must(t, err)
 	uncordon()
+	r.kubectl("uncordon", pods[2].machine)
 	r.kubectl("rollout", "status", "statefulset/rollcall", "--timeout", timeout.String())
 	pods = r.awaitPods(3, pods...)
 
