@@ -1,5 +1,5 @@
-// Package advice words the troubles of a cluster and their cures, so that refusals, logs, incidents and
-// commands all say the same.
+// Package advice describes a lack of space and unsafe bootstrap flags, and says how to fix them. Refusals,
+// logs, incidents and commands share these texts.
 package advice
 
 import (
