@@ -22,6 +22,9 @@ type event struct {
 	Output  string
 }
 
+// summaryLines is how much of a failed test's output the summary repeats. It is the end, where the cause is.
+const summaryLines = 12
+
 // A display prints the result of each package when it ends, and the output of each test that fails.
 type display struct {
 	out      io.Writer
@@ -32,7 +35,7 @@ type display struct {
 	running map[string][]event // the output of each package, without that of tests that passed
 	ended   int                // packages
 	passed  int                // top-level tests
-	failed  []string           // a line for each top-level test, or package that failed without naming one
+	failed  []string           // the summary of each top-level test, or package that failed without naming one
 }
 
 func newDisplay(out io.Writer, packages int) *display {
@@ -96,8 +99,7 @@ func (d *display) endTest(e event) {
 	topLevel := !strings.Contains(e.Test, "/")
 	if e.Action == "fail" {
 		if topLevel {
-			d.failed = append(d.failed, fmt.Sprintln("FAIL", e.Package, e.Test))
-			d.printTest(e.Package, e.Test)
+			d.reportFailure(e.Package, e.Test)
 		}
 		return
 	}
@@ -108,15 +110,20 @@ func (d *display) endTest(e event) {
 	}
 }
 
-// printTest prints the output of a test and its subtests, and forgets it.
-func (d *display) printTest(pkg, test string) {
+// reportFailure prints the output of a test and its subtests, and keeps its end for the summary.
+func (d *display) reportFailure(pkg, test string) {
+	var output []string
 	d.running[pkg] = slices.DeleteFunc(d.running[pkg], func(line event) bool {
 		belongs := strings.HasPrefix(line.Test+"/", test+"/")
 		if belongs {
-			fmt.Fprint(d.out, line.Output)
+			output = append(output, line.Output)
 		}
 		return belongs
 	})
+	fmt.Fprint(d.out, strings.Join(output, ""))
+
+	end := output[max(0, len(output)-summaryLines):]
+	d.failed = append(d.failed, fmt.Sprintln("FAIL", pkg, test)+strings.Join(end, ""))
 }
 
 func (d *display) endPackage(e event) {

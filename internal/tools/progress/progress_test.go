@@ -31,6 +31,11 @@ func TestEveryKindOfFailureIsShownAndFailsTheRun(t *testing.T) {
 			t.Errorf("the summary lacks %q:\n%v", want, err)
 		}
 	}
+	for _, want := range []string{"TestFails/bad", "got 1, want 2"} {
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("the summary does not give the cause %q:\n%v", want, err)
+		}
+	}
 }
 
 func TestVerboseRunShowsTheLogsOfTestsThatPass(t *testing.T) {
