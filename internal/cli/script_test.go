@@ -76,7 +76,12 @@ func runScripts(t *testing.T, dir, secretMode string) {
 			env.Values[testKey{}] = env.T()
 			return startNode(env, secretMode)
 		},
-		Cmds: map[string]func(*testscript.TestScript, bool, []string){"await": awaitSuccess, "capture": captureOutput, "need": needPrograms},
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){
+			"await":   awaitSuccess,
+			"capture": captureOutput,
+			"need":    needPrograms,
+			"offers":  awaitCompletion,
+		},
 	})
 }
 
@@ -106,10 +111,31 @@ func awaitSuccess(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) == 0 {
 		ts.Fatalf("usage: await command [argument...]")
 	}
-	// Each attempt starts a process, so the pauses grow.
+	retry(ts, func() error { return ts.Exec(args[0], args[1:]...) })
+}
+
+// awaitCompletion is the script command offers. It asks for the completions of some words until
+// one matches a pattern: a completion gives up after a second, which a busy machine can take.
+func awaitCompletion(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) < 2 {
+		ts.Fatalf("usage: offers PATTERN WORD...")
+	}
+	pattern := regexp.MustCompile("(?m)" + args[0])
+
+	retry(ts, func() error {
+		ts.Check(ts.Exec("rollcall", append([]string{"__complete"}, args[1:]...)...))
+		if !pattern.MatchString(ts.ReadFile("stdout")) {
+			return fmt.Errorf("no completion matches %s", args[0])
+		}
+		return nil
+	})
+}
+
+// retry repeats an attempt until it succeeds. Each attempt starts a process, so the pauses grow.
+func retry(ts *testscript.TestScript, attempt func() error) {
 	deadline := time.Now().Add(30 * time.Second)
 	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
-		err := ts.Exec(args[0], args[1:]...)
+		err := attempt()
 		if err == nil {
 			return
 		}
