@@ -235,7 +235,7 @@ func (c *lockCommand) acquire(ctx context.Context, r *clientsdk.Client) (*client
 	}
 	if waiting.Err() != nil {
 		state, _ := c.describe(ctx, r)
-		return nil, c.skip("%s was not acquired: %s", c.name, state)
+		return nil, c.skip("%s: %s", c.describeTimeout(), state)
 	}
 
 	var announcer sync.WaitGroup
@@ -255,9 +255,17 @@ func (c *lockCommand) acquire(ctx context.Context, r *clientsdk.Client) (*client
 	}
 	state, err := c.describe(ctx, r) // the cluster may have failed during the wait
 	if err != nil {
-		return nil, fmt.Errorf("%s was not acquired within %v: %w", c.name, c.wait, err)
+		return nil, fmt.Errorf("%s: %w", c.describeTimeout(), err)
 	}
-	return nil, c.skip("%s was not acquired within %v: %s", c.name, c.wait, state)
+	return nil, c.skip("%s: %s", c.describeTimeout(), state)
+}
+
+// describeTimeout says that --wait has run out.
+func (c *lockCommand) describeTimeout() string {
+	if c.wait == 0 {
+		return c.name + " was not acquired"
+	}
+	return fmt.Sprintf("%s was not acquired within %v", c.name, c.wait)
 }
 
 // skip returns the error for a lock that is in use. With --quiet it is only an exit code.
