@@ -26,7 +26,7 @@ import (
 const (
 	maxExpiryWait = 30 * time.Second
 	leasePoll     = 200 * time.Millisecond
-	latePolls     = 5           // a late lease that nothing holds expires sooner
+	latePolls     = 15          // a late lease that nothing holds expires sooner, also after a short stall
 	incidentLag   = time.Second // the leader evaluates every 200 ms
 )
 
