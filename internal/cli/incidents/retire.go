@@ -26,8 +26,11 @@ import (
 const (
 	maxExpiryWait = 30 * time.Second
 	leasePoll     = 200 * time.Millisecond
-	latePolls     = 15          // a late lease that nothing holds expires sooner, also after a short stall
 	incidentLag   = time.Second // the leader evaluates every 200 ms
+
+	// latePolls is how often retire finds a lease past its TTL before it ends that lease itself.
+	// It gives a leader that has stalled briefly the time to expire the lease.
+	latePolls = 15
 )
 
 // retireCommand is rollcall retire.
