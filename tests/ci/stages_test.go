@@ -74,6 +74,52 @@ in all: 1 passed, 5 did not, 0 skipped`; table != want {
 	}
 }
 
+func TestReportEndsWithTheFailedTests(t *testing.T) {
+	t.Parallel()
+	cmd := script(t, `stage tests '' 'cat output; seq 100; false'`, `in_turn tests`)
+	const output = `WARNING: DATA RACE
+Write at 0x00c000012345 by goroutine 8:
+  pkg.set()
+      pkg/set.go:10 +0x44
+  pkg.run()
+      pkg/run.go:20 +0x44
+  pkg.start()
+      pkg/start.go:30 +0x44
+--- FAIL: TestLease (1.00s)
+    --- FAIL: TestLease/renewed (1.00s)
+        lease_test.go:1: step one
+        lease_test.go:2: step two
+        lease_test.go:3: step three
+        lease_test.go:4: got dead, want alive
+        cluster.go:5: the end of the log of n1:
+            level=INFO msg=ready
+--- PASS: TestLock (1.00s)
+    lock_test.go:6: held
+panic: test timed out
+FAIL	pkg	2.000s
+`
+	if err := os.WriteFile(filepath.Join(cmd.Dir, "output"), []byte(output), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	const want = `
+tests | Write at 0x00c000012345 by goroutine 8:
+tests |       pkg/set.go:10 +0x44
+tests |       pkg/run.go:20 +0x44
+tests | --- FAIL: TestLease (1.00s)
+tests |     --- FAIL: TestLease/renewed (1.00s)
+tests |         lease_test.go:2: step two
+tests |         lease_test.go:3: step three
+tests |         lease_test.go:4: got dead, want alive
+tests | panic: test timed out
+tests | FAIL	pkg	2.000s
+To repeat what did not pass: .ci/run tests
+`
+	if got, _ := run(t, cmd, 1); !strings.HasSuffix(got, "\n"+want) {
+		t.Errorf("got\n%s\nwant it to end with%s", got, want)
+	}
+}
+
 func TestNamedStagesRunWithThoseThatTheyNeed(t *testing.T) {
 	t.Parallel()
 	const stages = `
