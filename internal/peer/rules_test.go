@@ -7,8 +7,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rollcall/rollcall/internal/peer/peertest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // openWithRules opens a port with the given rules levels.
@@ -91,11 +93,13 @@ func TestAPeerBelowTheMinimumIsRefusedWithTheCure(t *testing.T) {
 			t.Errorf("the %s node dials: got %v, want a refusal with %q", dials, err, cure)
 		}
 
+		// A node that accepts logs after its refusal, and a closed one logs nothing.
+		testenv.Eventually(t, time.Minute, "the "+dials+" node dials, and the new one warns with the cure", func() bool {
+			text, _ := os.ReadFile(log.Name())
+			return strings.Contains(string(text), "level=WARN") && strings.Contains(string(text), cure)
+		})
 		if err := errors.Join(upgraded.Close(), log.Close()); err != nil {
 			t.Fatal(err)
-		}
-		if text, _ := os.ReadFile(log.Name()); !strings.Contains(string(text), "level=WARN") || !strings.Contains(string(text), cure) {
-			t.Errorf("the %s node dials: the new node logged %q, want a warning with %q", dials, text, cure)
 		}
 	}
 }
