@@ -198,7 +198,16 @@ func TestLeaveGivesBackItsOwnGrantAfterALateRefusal(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(t.Context(), 250*time.Millisecond)
 		defer cancel()
-		if _, err := l.Leave(ctx); err == nil || !b.lease("web-1").live {
+		left := make(chan error, 1)
+		go func() {
+			_, err := l.Leave(ctx)
+			left <- err
+		}()
+
+		// The release in the background starts in the instant in which Leave returns.
+		pass(249 * time.Millisecond)
+		live := b.lease("web-1").live
+		if err := <-left; err == nil || !live {
 			t.Fatalf("Leave has not left a grant behind, and returned %v", err)
 		}
 
