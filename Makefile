@@ -176,15 +176,15 @@ cover: ## run test-all and test-grpc, print statement coverage per package, and 
 
 .PHONY: race
 race: ## the tests under the race detector, which needs a C compiler; RACED= selects packages, SHORT=1 runs fewer repetitions
-	TMPDIR=$(SCRATCH) GOGC=400 GO='$(GO)' .ci/race -vet=off -timeout 30m $(if $(SHORT),-short) $(RACED)
+	TMPDIR=$(SCRATCH) GOGC=400 GO='$(GO)' .ci/race $(GO) test -vet=off -timeout 30m $(if $(SHORT),-short) $(RACED)
 
 .PHONY: race-concurrent
 race-concurrent: ## the race detector on the tests that have concurrency, as .ci/concurrent selects them
 	@selections=$$(.ci/concurrent) && printf '%s\n' "$$selections" | while read -r selection; do $(MAKE) race SHORT=1 RACED="$$selection" </dev/null || exit 1; done
 
 .PHONY: flakes
-flakes: ## repeat each test for an equal share of DURATION (45m), at most ROUNDS (500) times, beside BUSY (one per CPU) busy loops; TESTS= packages, RUN= names, TAGS=
-	TMPDIR=$(SCRATCH) GOGC=400 $(GO) run ./internal/tools/flakes $(DURATION:%=-duration %) $(ROUNDS:%=-rounds %) $(BUSY:%=-busy %) \
+flakes: ## repeat each test for an equal share of DURATION (45m), at most ROUNDS (500) times, beside BUSY (one per CPU) busy loops; TESTS= packages, RUN= names, TAGS=, RACE=1
+	TMPDIR=$(SCRATCH) GOGC=400 GO='$(GO)' $(if $(RACE),.ci/race) $(GO) run ./internal/tools/flakes $(DURATION:%=-duration %) $(ROUNDS:%=-rounds %) $(BUSY:%=-busy %) \
 		$(TAGS:%=-tags %) $(if $(value RUN),-run '$(value RUN)') $(or $(TESTS),./...)
 
 .PHONY: fuzz
@@ -590,7 +590,7 @@ dist/node.test:
 
 .PHONY: race-build
 race-build:
-	GO='$(GO)' .ci/race --compile $$(.ci/concurrent | grep -oE '\./\S+')
+	GO='$(GO)' .ci/race $(GO) list -export -test -f '{{""}}' $$(.ci/concurrent | grep -oE '\./\S+')
 
 .PHONY: old-build
 old-build: dist/rollcall-$(RELEASED)/rollcall dist/rollcall-$(RELEASED)/sdkclients
