@@ -103,9 +103,10 @@ func TestASlowStartIsNoStall(t *testing.T) {
 		stalling.tick.open()
 		c.wantWarning(time.Second, "this process was not running")
 
-		n := c.openNode(testHost(2), config.Config{
-			NodeID: "n2", DataDir: c.dataDir("n2"), Advertise: testHost(2), RaftAddr: testHost(2) + ":7701", GossipAddr: testHost(2) + ":7702",
-			Network: c.peers.Host(testHost(2)), GossipTransport: c.gossip.Transport(testHost(2) + ":7702"), Logger: c.logger("n2"),
+		host := testHost(4) // n1 does not join it, and so does not wait for its admission
+		n := c.openNode(host, config.Config{
+			NodeID: "n2", DataDir: c.dataDir("n2"), Advertise: host, RaftAddr: host + ":7701", GossipAddr: host + ":7702",
+			Network: c.peers.Host(host), GossipTransport: c.gossip.Transport(host + ":7702"), Logger: c.logger("n2"),
 		}, options{freeSpace: stalling.diskSpace})
 		sleep(2 * time.Second) // as if it loaded a large state
 		time.AfterFunc(time.Second, n.Kill)
