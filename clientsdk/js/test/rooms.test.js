@@ -24,7 +24,11 @@ describe('rooms', { concurrency: true }, () => {
     const hers = await ann.join('lobby', { name: 'Ann', mood: 'fine' });
     const closed = record(hers, 'closed');
     assert.equal(hers.count, 2);
+
+    // A view may skip to the latest state, so Bob sees each step before the next one.
+    await becomes(() => room.people[0].meta, { name: 'Ann', mood: 'fine' });
     await hers.update({ mood: null, ['__proto__']: 'data' });
+    await becomes(() => room.people[0].meta, JSON.parse('{"name":"Ann","__proto__":"data"}'));
     await (await ann.join('lobby', { name: 'Anna' })).leave();
     await becomes(() => room.people[0].meta, JSON.parse('{"name":"Anna","__proto__":"data"}'));
     await hers.leave();
