@@ -23,26 +23,13 @@ type holder struct {
 	seq   uint64    // sent last
 	acked time.Time // when the request was sent that was acknowledged last
 
-	// Since acked:
-	stalled  time.Duration // how much later than planned the holder ran, because the test's own process did not
-	failures int           // heartbeats without an acknowledgement
-}
-
-// wait is pass that notices a stall.
-func (h *holder) wait(ctx context.Context, span time.Duration) {
-	due := time.Now().Add(max(0, span))
-	pass(ctx, span)
-	h.stalled += max(0, time.Since(due))
-}
-
-// hasLapsed reports whether the holder itself is to blame for an expiry: a whole TTL has passed,
-// and for half of it the holder did not run.
-func (h *holder) hasLapsed(ttl time.Duration) bool {
-	return time.Since(h.acked) >= ttl && h.stalled >= ttl/2
+	// failures counts the heartbeats that have failed since acked. If a lease dies after only a few,
+	// the test's own process has stalled.
+	failures int
 }
 
 // fleet is many holders. A lease of theirs that the cluster ends is a false
-// death, unless its holder has lapsed. That holder registers again.
+// death.
 type fleet struct {
 	endpoints []string
 	ttl       time.Duration
@@ -54,7 +41,6 @@ type fleet struct {
 
 	mu     sync.Mutex
 	deaths []string
-	lapses int
 	worst  time.Duration // longest time between two acknowledged renewals
 }
 
@@ -73,10 +59,14 @@ func launch(t *testing.T, endpoints []string, n int, ttl, every time.Duration) *
 		registering.Go(func() {
 			slots <- struct{}{}
 			defer func() { <-slots }()
-			if a := f.register(h, i); !a.ok() {
+			sent := time.Now()
+			at := i % len(endpoints) // where nobody may be yet
+			g, a := registerAt(slices.Concat(endpoints[at:], endpoints[:at]), h.id, wire.Registration{Service: "live", TTLMS: ttl.Milliseconds()})
+			if !a.ok() {
 				failed <- a.String()
 				return
 			}
+			h.epoch, h.acked = g.Epoch, sent
 			f.running.Go(func() { f.keep(ctx, h, i) })
 		})
 	}
@@ -89,47 +79,24 @@ func launch(t *testing.T, endpoints []string, n int, ttl, every time.Duration) *
 	return f
 }
 
-// register gets a lease for a holder. It starts at the endpoint at, where nobody may be yet.
-func (f *fleet) register(h *holder, at int) answer {
-	at %= len(f.endpoints)
-	endpoints := slices.Concat(f.endpoints[at:], f.endpoints[:at])
-	sent := time.Now()
-	g, a := registerAt(endpoints, h.id, wire.Registration{Service: "live", TTLMS: f.ttl.Milliseconds()})
-	if !a.ok() {
-		return a
-	}
-
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	*h = holder{id: h.id, epoch: g.Epoch, acked: sent}
-	return a
-}
-
 // keep renews one lease until ctx ends or the lease does.
 func (f *fleet) keep(ctx context.Context, h *holder, at int) {
-	timeout := f.ttl / 6
-	h.wait(ctx, rand.N(f.every))
+	pass(ctx, rand.N(f.every))
 	for ctx.Err() == nil {
 		h.seq++
 		sent := time.Now()
-		_, a := heartbeat(f.endpoints[at%len(f.endpoints)], h.id, h.epoch, h.seq, timeout)
-		if a.ok() {
-			f.renewed(h, sent)
-		}
-		h.stalled += max(0, a.took-timeout)
-
+		_, a := heartbeat(f.endpoints[at%len(f.endpoints)], h.id, h.epoch, h.seq, f.ttl/6)
 		switch {
 		case a.ok():
-			h.wait(ctx, f.every-time.Since(sent))
-		case a.problem.Code == wire.CodeLeaseEnded && h.hasLapsed(f.ttl) && f.register(h, at).ok():
-			f.lapsed()
+			f.renewed(h, sent)
+			pass(ctx, f.every-time.Since(sent))
 		case a.status == 404 || a.status == 409 || a.status == 410:
 			f.died(h, a)
 			return
 		default:
 			at++
 			h.failures++
-			h.wait(ctx, 50*time.Millisecond)
+			pass(ctx, 50*time.Millisecond)
 		}
 	}
 }
@@ -139,21 +106,14 @@ func (f *fleet) renewed(h *holder, sent time.Time) {
 	defer f.mu.Unlock()
 	f.worst = max(f.worst, sent.Sub(h.acked))
 	h.acked = sent
-	h.stalled = 0
 	h.failures = 0
-}
-
-func (f *fleet) lapsed() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.lapses++
 }
 
 func (f *fleet) died(h *holder, a answer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.deaths = append(f.deaths, fmt.Sprintf("%s, seq %d, %v after its last acknowledged renewal, with %d failed ones and a stall of %v: %s %+v",
-		h.id, h.seq, time.Since(h.acked), h.failures, h.stalled, a, a.problem.Certificate))
+	f.deaths = append(f.deaths, fmt.Sprintf("%s, seq %d, %v and %d failed heartbeats after its last acknowledged renewal: %s %+v",
+		h.id, h.seq, time.Since(h.acked), h.failures, a, a.problem.Certificate))
 }
 
 // restartAt lets the holders go on with their leases at other endpoints.
@@ -198,9 +158,6 @@ func (f *fleet) checkAliveWithin(t *testing.T, limit time.Duration) {
 	defer f.mu.Unlock()
 	if len(f.deaths) > 0 {
 		t.Fatalf("%d of %d live leases died; the first: %s", len(f.deaths), len(f.holders), f.deaths[0])
-	}
-	if f.lapses > 0 {
-		t.Logf("the test's process stalled, so %d leases expired rightly and were registered again", f.lapses)
 	}
 	t.Logf("%d leases of TTL %v live; the longest time without an acknowledged renewal was %v", len(f.holders), f.ttl, f.worst)
 }
