@@ -156,7 +156,7 @@ func TestAFailedStoreEndsInOrder(t *testing.T) {
 			s.Propose(entry(grant("a")))
 			term := make(chan error, 1)
 			if op == "stable store" {
-				synctest.Wait() // or the calls for that proposal would race with the failure
+				synctest.Wait() // the writes of the proposal above must not race with the failure
 				go func() {
 					term <- s.stableStore().SetUint64([]byte(raftfix.KeyCurrentTerm), 99)
 				}()

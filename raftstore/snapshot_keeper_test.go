@@ -96,7 +96,7 @@ func TestDamagedSnapshotIsReplacedForAFollower(t *testing.T) {
 				must(t, l.Snapshot()) // the log does not continue this one
 				fill(t, l, 3)
 				state := newestState(t, l)
-				time.Sleep(time.Millisecond) // a snapshot's name has its time, and the replacement must get another
+				time.Sleep(time.Millisecond) // a snapshot's name contains its time, and the replacement needs a new name
 				damage(t, state)
 				c.awaitCatchUp("n2")
 				time.Sleep(time.Second)

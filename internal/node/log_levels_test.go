@@ -103,7 +103,7 @@ func TestASlowStartIsNoStall(t *testing.T) {
 		stalling.tick.open()
 		c.wantWarning(time.Second, "this process was not running")
 
-		host := testHost(4) // n1 does not join it, and so does not wait for its admission
+		host := testHost(4) // not in n1's join list, or n2 would warn that n1 waits to be admitted
 		n := c.openNode(host, config.Config{
 			NodeID: "n2", DataDir: c.dataDir("n2"), Advertise: host, RaftAddr: host + ":7701", GossipAddr: host + ":7702",
 			Network: c.peers.Host(host), GossipTransport: c.gossip.Transport(host + ":7702"), Logger: c.logger("n2"),

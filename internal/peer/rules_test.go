@@ -93,7 +93,7 @@ func TestAPeerBelowTheMinimumIsRefusedWithTheCure(t *testing.T) {
 			t.Errorf("the %s node dials: got %v, want a refusal with %q", dials, err, cure)
 		}
 
-		// A node that accepts logs after its refusal, and a closed one logs nothing.
+		// The accepting node logs the warning after it has sent the refusal, and Close would suppress it.
 		testenv.Eventually(t, time.Minute, "the "+dials+" node dials, and the new one warns with the cure", func() bool {
 			text, _ := os.ReadFile(log.Name())
 			return strings.Contains(string(text), "level=WARN") && strings.Contains(string(text), cure)
