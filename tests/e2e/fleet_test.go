@@ -23,8 +23,8 @@ type holder struct {
 	seq   uint64    // sent last
 	acked time.Time // when the request was sent that was acknowledged last
 
-	// failures counts the heartbeats that have failed since acked. If a lease dies after only a few,
-	// the test's own process has stalled.
+	// failures counts the heartbeats that have failed since acked. A whole TTL with only a few
+	// means that the test's own process has stalled.
 	failures int
 }
 
