@@ -43,10 +43,6 @@ type Config struct {
 	// see registry.Replica.Protect.
 	Protect []registry.Protection
 
-	// Faults are deliberate bugs that the tests must catch. Only a build with the tag
-	// planted contains them.
-	Faults registry.Faults
-
 	// OnApply is called with the outcome of each entry, in order, under the write lock
 	// of the replica. So it must neither block nor call the Store. The results contain
 	// Beats only on the node that proposed the entry.

@@ -30,7 +30,6 @@ var errReplaying = errors.New("this node is still replaying its log")
 type machine struct {
 	node      string
 	protect   []registry.Protection
-	faults    registry.Faults
 	start     time.Time // origin of the monotonic clock that the replica is given
 	image     *image
 	clusterID func() string            // returns the cluster id, "" if it is not known yet
@@ -344,7 +343,6 @@ func (m *machine) snapshot(r *imageReader) (*imageSnapshot, error) {
 func (m *machine) newReplica() *registry.Replica {
 	r := registry.NewReplica(m.node)
 	r.Protect(m.protect)
-	r.Plant(m.faults)
 	return r
 }
 

@@ -140,7 +140,7 @@ func newStore(cfg Config) *Store {
 		s.progress.Notify() // the heartbeat that a follower waits for can carry the entries
 	}
 	s.machine = &machine{
-		node: d.Identity().Node, protect: cfg.Protect, faults: cfg.Faults, start: time.Now(), image: d.image, flushBytes: cfg.FlushBytes,
+		node: d.Identity().Node, protect: cfg.Protect, start: time.Now(), image: d.image, flushBytes: cfg.FlushBytes,
 		clusterID: func() string { return d.Identity().ClusterID }, saveRules: d.setRules,
 		onApply: cfg.OnApply, onRestore: s.afterRestore, onFatal: s.reportFatal,
 		requestFlush: func() { notify.Wake(s.flushNow) }, hasProposals: s.proposals.hasPending,

@@ -70,7 +70,7 @@ func (s *State) stampEntry(at Position, e *Entry) {
 // elected again without noticing, and would count time that the leader in between
 // has counted already.
 func (s *State) clockAdvance(at Position, e *Entry) uint64 {
-	if at.Term != s.core.Term && !(planted && s.core.Faults.TimeCountedTwice) {
+	if at.Term != s.core.Term {
 		return 0
 	}
 	return uint64(min(e.Advance, advanceMax))

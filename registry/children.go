@@ -64,9 +64,6 @@ func (f *families) unsettle(epoch uint64) {
 
 func (s *State) addChild(l *leases.Lease, parent uint64) {
 	s.families.children.ReplaceOrInsert(kinOf(l, parent))
-	if planted && s.core.Faults.CascadeNotResumed {
-		return
-	}
 	if slot, alive := s.leases.FindEpoch(parent); !alive || (s.leases.At(slot).State == leases.Held) != (l.State == leases.Held) {
 		s.families.unsettled.ReplaceOrInsert(parent)
 	}
@@ -176,8 +173,5 @@ func (s *State) renewedAt(l *leases.Lease) int64 {
 func (d *Deadlines) sharesHold(slot uint32, now LeaseTime) bool {
 	s := d.guard.state
 	parent, alive := s.leases.ParentOf(s.leases.At(slot))
-	if planted && d.faults.ChildIgnoresHold {
-		return false
-	}
 	return alive && (s.leases.At(slot).State == leases.Held || s.leases.At(parent).State == leases.Held || d.guard.protects(parent) && *d.deadline(parent) <= now)
 }

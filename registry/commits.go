@@ -48,12 +48,8 @@ type Uncommitted struct {
 // slow commits are one continuous stall while there is one.
 func (r *Replica) ObserveCommits(mono time.Duration, u Uncommitted) (stalled bool) {
 	c := &r.deadlines.commits
-	if !(planted && r.core.Faults.SlowCommitsStall) {
-		c.observeLatency(mono, u.InFlight)
-	}
-	if !(planted && r.core.Faults.NoCommitDelay) {
-		c.observeWait(max(u.Oldest, u.InFlight))
-	}
+	c.observeLatency(mono, u.InFlight)
+	c.observeWait(max(u.Oldest, u.InFlight))
 	if u.InFlight >= StallAfter {
 		c.slowUntil = mono + 2*StallAfter
 	}

@@ -64,7 +64,7 @@ func (d *Deadlines) noteReturn(slot uint32) {
 
 // waitForCrowd returns when a lease may expire. due is when it would expire without a crowd.
 func (d *Deadlines) waitForCrowd(slot uint32, due LeaseTime) LeaseTime {
-	if d.crowd.until <= due || planted && d.faults.CrowdIgnored {
+	if d.crowd.until <= due {
 		return due
 	}
 
@@ -72,7 +72,7 @@ func (d *Deadlines) waitForCrowd(slot uint32, due LeaseTime) LeaseTime {
 	l := s.leases.At(slot)
 	isProtected := d.guard.protects(slot) // then it must fall due, to count towards its scope's threshold
 	waits := d.isAwaitedDevice(slot, l) && !isProtected && !s.needsPromptExpiry(l)
-	if !waits && !(planted && d.faults.CrowdDelaysAll) {
+	if !waits {
 		return due
 	}
 

@@ -57,7 +57,6 @@ type Deadlines struct {
 	commits slowCommits
 	guard   *guard
 	present LeaseTime // time of the Apply that is running
-	faults  Faults
 
 	takeovers takeovers
 
@@ -88,10 +87,8 @@ func (d *Deadlines) startLease(slot, ttl uint32) {
 		d.startPinged(slot, ttl)
 		return
 	}
-	if at := d.deadline(slot); !(planted && d.faults.SlotInherits) || *at == 0 {
-		*at = d.present + LeaseTime(ttl)
-	}
-	if !d.guard.state.leases.At(slot).FollowsParent() || planted && d.faults.ChildExpiresAlone {
+	*d.deadline(slot) = d.present + LeaseTime(ttl)
+	if !d.guard.state.leases.At(slot).FollowsParent() {
 		d.scheduleExpiry(slot, *d.deadline(slot)+margin(ttl))
 	}
 }
@@ -154,9 +151,6 @@ func (d *Deadlines) startLoaded(slot, ttl uint32) {
 	if d.clock.begun {
 		d.present += LeaseTime(d.clock.limit() / time.Millisecond)
 	}
-	if planted && d.faults.LoadExpired {
-		d.present -= LeaseTime(ttl)
-	}
 	d.startLease(slot, ttl)
 }
 
@@ -165,8 +159,8 @@ func margin(ttl uint32) LeaseTime { return LeaseTime(min(marginMax, ttl/10)) }
 
 // tick advances the clock and handles the leases that fired. Its work is bounded.
 func (d *Deadlines) tick(mono time.Duration) (stall time.Duration) {
-	stall = d.clock.tick(mono, planted && d.faults.WallClock)
-	if stall > 0 && !(planted && d.faults.NoStallFloor) {
+	stall = d.clock.tick(mono)
+	if stall > 0 {
 		d.pauses.noteStall(d.now(), LeaseTime(stall/time.Millisecond))
 		d.pauses.ticksUntilTrust = trustAfter
 	} else if !d.clock.onTime {
@@ -215,18 +209,10 @@ func (d *Deadlines) burialTime(slot, ttl uint32) LeaseTime {
 	if d.isPinged(slot) {
 		return d.pingBurialTime(slot, ttl)
 	}
-	deadline, half := *d.deadline(slot), LeaseTime(ttl/2)
-	at := deadline + margin(ttl)
-	if planted && d.faults.NoMargin {
-		at = deadline - half
-	}
-	if !(planted && d.faults.NoServeFloor) {
-		at = max(at, d.role.since+LeaseTime(ttl)*3/4)
-	}
-	grace := d.pauses.graceFrom + half
-	if !(planted && d.faults.EndlessGrace) {
-		grace = min(grace, at+half)
-	}
+	half := LeaseTime(ttl / 2)
+	at := *d.deadline(slot) + margin(ttl)
+	at = max(at, d.role.since+LeaseTime(ttl)*3/4)
+	grace := min(d.pauses.graceFrom, at) + half
 	return d.waitForCrowd(slot, max(at, grace))
 }
 
@@ -252,18 +238,14 @@ func (c *clock) limit() time.Duration { return TickCap + c.rest }
 
 // tick advances the clock by the time since the last tick, at most its limit. If this tick
 // was so late that it counts as a stall, tick returns by how much.
-func (c *clock) tick(mono time.Duration, uncapped bool) (stall time.Duration) {
+func (c *clock) tick(mono time.Duration) (stall time.Duration) {
 	if !c.begun {
 		c.begun, c.last, c.onTime = true, mono, true
 		return 0
 	}
 	elapsed := max(0, mono-c.last)
 	c.last += elapsed
-	counted := min(elapsed, c.limit())
-	if uncapped {
-		counted = elapsed
-	}
-	c.part += counted
+	c.part += min(elapsed, c.limit())
 	c.now += LeaseTime(c.part / time.Millisecond)
 	c.part %= time.Millisecond
 	c.onTime = elapsed <= c.limit()

@@ -31,7 +31,6 @@
 //	rules.go               the rules level, which keeps nodes of two versions alike
 //	serve.go               Serve, which begins a leader's service and sets the retention
 //	topics.go, convert.go  create and load the topics, and convert their types
-//	faults.go              planted bugs, for the simulator
 //
 // Persistence:
 //

@@ -246,9 +246,6 @@ func (g *eventLog) isTooLarge(limits *Retention) bool {
 
 // logEvent adds an event to the log.
 func (s *State) logEvent(ev *Event) {
-	if planted && s.core.Faults.EventSkipped && ev.Type == EventExpired && len(s.entry.events) > 1 {
-		return
-	}
 	s.entry.record = appendEvent(s.entry.record[:0], ev, s.core.ClusterMS)
 	encoded := eventRecord(s.entry.record)
 	s.events.add(ev.Revision, encoded)
@@ -307,7 +304,6 @@ func (s *State) settleEvents() error {
 		g.add(e.revision, e.record)
 		s.core.Sum += digestEvent(e.revision, e.record)
 	}
-	s.misload(g)
 	if last > s.core.Revision || cluster > s.core.ClusterMS || wall > s.core.Wall && s.core.Rules < clockStepRules {
 		return fmt.Errorf("events up to revision %d: %w", last, ErrInconsistent)
 	}

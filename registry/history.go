@@ -22,7 +22,7 @@ func (g *eventLog) event(index int) Event {
 func (s *State) EventsAfter(after uint64, limit int) (events []Event, kept bool) {
 	g := &s.events
 	after = s.effectiveRevision(after)
-	if after < g.dropped.revision && !(planted && s.core.Faults.CompactedLie) {
+	if after < g.dropped.revision {
 		return nil, false
 	}
 	i := g.indexAfter(after)

@@ -87,7 +87,7 @@ func (d *Deadlines) decideSuspect(slot uint32, suspect Suspect, s *judgement) {
 	switch at := d.burialTime(slot, ttl); {
 	case at > s.now:
 		d.scheduleCheck(slot, at)
-	case suspect.Heard && !(planted && d.faults.NoWaitingCheck), d.sharesHold(slot, s.now):
+	case suspect.Heard, d.sharesHold(slot, s.now):
 		d.scheduleCheck(slot, s.now+d.recheckAfter(slot, ttl))
 	case d.guard.protects(slot):
 		d.guard.due = append(d.guard.due, slot)
@@ -209,9 +209,6 @@ func (d *Deadlines) noteElected(term uint64) {
 		d.role = judgeRole{led: term, since: longAgo}
 		d.crowd = newCrowd()
 	}
-	if planted && d.faults.ServeAtLead {
-		d.role.term, d.role.judging = term, true
-	}
 }
 
 func (d *Deadlines) noteDeposed() {
@@ -319,8 +316,6 @@ func (d *Deadlines) noteObstruction(clock LeaseTime, obstructed bool) {
 	default:
 		took := clock - f.since
 		f.obstructed, f.lost = false, f.lost+took
-		if !(planted && d.faults.NoObstructFloor) {
-			f.noteStall(f.withoutObstructions(clock), took)
-		}
+		f.noteStall(f.withoutObstructions(clock), took)
 	}
 }

@@ -151,11 +151,7 @@ func (s *State) takeOver(c *Grant, old uint32) Result {
 	s.timer.noteTakeover(old, c.Continues)
 	s.core.NextRevision()
 	before, ended := s.endLease(old, ending{cause: CauseReplaced, keepsMail: s.leases.At(old).Ties().Owner == c.Spec.Owner})
-	epoch := s.core.Revision
-	if planted && s.core.Faults.EpochReuse {
-		epoch = ended.Epoch
-	}
-	l := s.addLease(c, epoch, ended.Epoch)
+	l := s.addLease(c, s.core.Revision, ended.Epoch)
 	s.emitEvent(EventReplaced, before, l, ended)
 	return s.completeGrant(Result{Lease: l, ReplacedEpoch: ended.Epoch})
 }

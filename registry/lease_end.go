@@ -37,9 +37,7 @@ func (s *State) endLease(slot uint32, how ending) (*Lease, *Certificate) {
 	}
 	s.removeLease(slot)
 	s.endContender(&c.Certificate)
-	if !(planted && s.core.Faults.CertificateForgotten) {
-		s.certificates.add(c)
-	}
+	s.certificates.add(c)
 	return before, &c.Certificate
 }
 
@@ -133,7 +131,7 @@ func (*Leave) decode(r *reader, kind commandKind) Command {
 // one that frees the blocked slot of a lock.
 func (c *Leave) apply(s *State) Result {
 	slot, alive := s.leases.FindID(c.NS, c.ID)
-	if alive && (s.leases.At(slot).Epoch == c.Epoch || planted && s.core.Faults.OldEpochLeaves) {
+	if alive && s.leases.At(slot).Epoch == c.Epoch {
 		how := ending{cause: CauseLeft, failed: c.Failed}
 		if c.Failed {
 			how.reason = c.Reason
@@ -252,33 +250,22 @@ func (*Expire) decode(r *reader, _ commandKind) Command {
 // apply buries the leases that were not renewed since the judge decided. It does
 // nothing if the judge's term has passed.
 func (c *Expire) apply(s *State) Result {
-	if (c.Term != s.core.Term || s.unserved) && !(planted && s.core.Faults.BurialWithoutTerm) {
+	if c.Term != s.core.Term || s.unserved {
 		return s.unchangedResult(WrongTerm)
 	}
 	buried := 0
 	s.entry.events = slices.Grow(s.entry.events, len(c.Burials))
-	s.eachBurial(c, func(b Burial) {
-		if s.buryLease(b, c.StallMS) {
-			buried++
-		}
-	})
-	r := s.unchangedResult(OK)
-	r.Buried = buried
-	return r
-}
-
-// eachBurial calls f with the burials in their order.
-func (s *State) eachBurial(c *Expire, f func(Burial)) {
-	if planted && s.core.Faults.MapOrderInApply {
-		c.eachShuffled(f)
-		return
-	}
 	for next := range slices.Chunk(c.Burials, fetchAhead) {
 		s.prefetchBurials(next)
 		for _, b := range next {
-			f(b)
+			if s.buryLease(b, c.StallMS) {
+				buried++
+			}
 		}
 	}
+	r := s.unchangedResult(OK)
+	r.Buried = buried
+	return r
 }
 
 // prefetchBurials is prefetchBeats for leases that are about to end. Each loop reads what the
@@ -319,7 +306,7 @@ func (s *State) prefetchBurials(next []Burial) (read uint64) {
 
 func (s *State) buryLease(b Burial, stallMS uint32) bool {
 	slot, alive := s.leases.FindEpoch(b.Epoch)
-	if !alive || s.leases.At(slot).Seq != b.Seq && !(planted && s.core.Faults.BurialWithoutSeq) {
+	if !alive || s.leases.At(slot).Seq != b.Seq {
 		return false
 	}
 	s.core.NextRevision()

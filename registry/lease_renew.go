@@ -147,13 +147,7 @@ func (s *State) applyBeat(slot uint32, seq uint64) BeatResult {
 	case seq > l.Seq:
 		return s.beatWithoutEffect(Jump, slot, l.Seq)
 	case seq == l.Seq && seq > 0:
-		if planted && s.core.Faults.DuplicateExtends {
-			s.timer.renewLease(slot, l.TTL)
-		}
 		return s.beatWithoutEffect(Duplicate, slot, 0)
-	case planted && s.core.Faults.StaleSeqAccepted && seq > 0:
-		s.timer.renewLease(slot, l.TTL)
-		return BeatResult{TTL: l.TTL, RemainingMS: l.TTL}
 	}
 	return s.beatWithoutEffect(StaleSequence, slot, l.Seq)
 }

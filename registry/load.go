@@ -214,9 +214,6 @@ func (s *State) replayEntry(at Position, e *Entry) Outcome {
 	s.replay.at = at.Index
 	s.replay.wall = nextWall(s.replay.rules, s.replay.wall, e.Wall)
 	s.entry.wall, s.entry.again = s.replay.wall, true
-	if planted && s.core.Faults.ReplayEmits {
-		out.Events, _ = s.EventsAfter(s.core.Revision-1, 1)
-	}
 	for i, c := range e.Commands {
 		s.entry.moment = leases.NewMoment(at.Index, i)
 		switch c := c.(type) {
@@ -226,8 +223,6 @@ func (s *State) replayEntry(at Position, e *Entry) Outcome {
 		default:
 			if c.effect() == keepsRecords {
 				out.Results[i] = c.apply(s)
-			} else if planted && s.core.Faults.ReplayApplies {
-				out.Results[i] = s.applyCommand(c)
 			}
 		}
 	}

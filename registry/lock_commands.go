@@ -78,9 +78,6 @@ func (s *State) endContender(ended *Certificate) {
 		return
 	}
 	stopped := ended.Cause == CauseExpired || ended.Cause == CauseLeft && !s.entry.inTxn
-	if planted && (s.core.Faults.EvictionFreesSlot && ended.Cause == CauseEvicted || s.core.Faults.TakeoverFreesSlot && ended.Cause == CauseReplaced) {
-		stopped = true
-	}
 	s.locks.Leave(c, ended.ID, ended.TTL, stopped)
 }
 

@@ -17,7 +17,7 @@ func (s *State) noteSighting(device *Lease, cause Cause) {
 	switch {
 	case device.Spec.Person.Status == StatusInvisible:
 		s.owners.SightInvisible(o, isOwn)
-	case cause == CauseExpired && !(planted && s.core.Faults.SeenAtExpiry):
+	case cause == CauseExpired:
 		s.owners.Sight(o, device.RenewedAt, isOwn)
 	default:
 		s.owners.Sight(o, s.core.Wall, isOwn)
@@ -50,7 +50,7 @@ func (s *State) notePresence(ev *Event) {
 	}
 	if ev.Type == EventRegistered || ev.Type == EventReplaced {
 		spec := &ev.Lease.Spec
-		ev.OwnerFirst = spec.IsDevice() && (spec.Owner != left || planted && s.core.Faults.TakeoverIsArrival) && len(s.owners.Find(ev.NS, spec.Owner).Devices) == 1
+		ev.OwnerFirst = spec.IsDevice() && spec.Owner != left && len(s.owners.Find(ev.NS, spec.Owner).Devices) == 1
 	}
 	if ev.Before == nil || ev.Lease == nil {
 		return

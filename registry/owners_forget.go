@@ -28,7 +28,7 @@ func (*ForgetOwner) decode(r *reader, _ commandKind) Command {
 
 func (c *ForgetOwner) apply(s *State) Result {
 	o := s.owners.Find(c.NS, c.Owner)
-	if len(o.Devices) > 0 && !(planted && s.core.Faults.ForgetsOnline) {
+	if len(o.Devices) > 0 {
 		slot, _ := s.leases.FindEpoch(o.Devices[0])
 		return s.presentLease(Taken, slot)
 	}

@@ -46,8 +46,5 @@ func (s *State) overLeaseQuota(ns string) bool {
 	if isHidden(ns) {
 		leases -= s.Count(ns, AnchoredService).Leases
 	}
-	if planted && s.core.Faults.QuotaIgnoresSlots {
-		return uint32(leases) >= quota
-	}
 	return uint32(leases)+s.locks.BlockedByNamespace()[ns] >= quota
 }

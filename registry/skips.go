@@ -34,10 +34,6 @@ func (*SkipRevisions) encode(dst []byte) []byte            { return kindSkipRevi
 func (*SkipRevisions) decode(*reader, commandKind) Command { return &SkipRevisions{} }
 
 func (*SkipRevisions) apply(s *State) Result {
-	if planted && s.core.Faults.SkipForgetsEvents {
-		s.forgetAllEvents()
-	}
-
 	if to := s.skipTarget(); to <= maxSkippedTo {
 		s.skips.add(skip{from: s.core.Revision, to: to})
 		s.core.Revision = to

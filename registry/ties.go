@@ -55,7 +55,7 @@ func tiesSize(s *Spec) int {
 func (s *State) resolveTies(c Grant) (*Grant, Code) {
 	if p := &c.Spec.Parent; c.Spec.IsChild() {
 		slot, alive := s.leases.FindID(s.parentNamespace(c.NS, p), p.ID)
-		if !alive || s.leases.At(slot).Epoch != p.Epoch && !(planted && s.core.Faults.OldParentAccepted) {
+		if !alive || s.leases.At(slot).Epoch != p.Epoch {
 			return nil, NoParent
 		}
 		parent := s.leases.At(slot)
@@ -126,7 +126,7 @@ func (c *LeaveIdle) apply(s *State) Result {
 	if !alive || s.leases.At(slot).Epoch != c.Leave.Epoch {
 		return s.deadEpochResult(c.Leave.NS, c.Leave.ID, c.Leave.Epoch)
 	}
-	if l := s.leases.At(slot); l.Seq > c.Seq && !(planted && s.core.Faults.CloseIgnoresSeq) || !c.Always && !l.Ties().OnClose.Leaves {
+	if l := s.leases.At(slot); l.Seq > c.Seq || !c.Always && !l.Ties().OnClose.Leaves {
 		return Result{Code: StaleSequence, Revision: s.core.Revision, CurrentSeq: l.Seq}
 	}
 	return s.endByCommand(slot, ending{cause: CauseLeft}, EventLeft)

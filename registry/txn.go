@@ -89,7 +89,7 @@ func (c *Txn) apply(s *State) Result {
 	s.entry.inTxn = true
 	for _, step := range c.Then {
 		if g, ok := step.(*Grant); ok {
-			s.grantLease(g, planted && s.core.Faults.TxnPartial)
+			s.grantLease(g, false)
 		} else {
 			s.applyCommand(step)
 		}

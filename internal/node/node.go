@@ -106,7 +106,6 @@ type options struct {
 	minRules        uint32                                // replaces registry.MinServingRules, so that there is a lower level to hold
 	calm            int                                   // factor for the periods of a node's background work, so that hours of virtual time take less work; 1
 	beforeTick      func()                                // called before each tick of the expiry loop, which it may block
-	faults          faults                                // planted bugs
 	freeSpace       func() (free, size uint64, err error) // replaces what the file system says of the disk
 	heap            func() space.Heap                     // nil: that of this process
 	notifyTransport http.RoundTripper                     // replaces the network for receivers

@@ -203,7 +203,6 @@ func (n *Node) openStore() (err error) {
 		Registerer: n.cfg.Registry,
 		Failing:    &n.failing,
 		Protect:    n.cfg.Protection,
-		Faults:     n.opts.faults.registry,
 		FreeSpace:  n.opts.freeSpace,
 		OnApply:    n.publishOutcome,
 		OnRestore:  n.publishRestore,
@@ -265,7 +264,6 @@ func (n *Node) openForwarding() error {
 		Go:         n.workers.Go,
 		Calm:       n.opts.calm,
 		Logger:     n.log,
-		LostError:  n.opts.faults.lostError(),
 	})
 	return nil
 }

@@ -21,7 +21,7 @@ const maxClockLag = 5 * time.Second
 // Await waits until this replica is fresh enough for a read of that consistency. Writes take their
 // time from the replica after it, so a replica whose time may be late asks for a new entry.
 func (n *Node) Await(ctx context.Context, level api.Consistency) error {
-	if level == api.Local || n.opts.faults.readsStale() {
+	if level == api.Local {
 		return nil
 	}
 	index, err := n.readIndex(ctx, level == api.Linearizable || n.pulses.ClockLag() > maxClockLag)

@@ -24,10 +24,6 @@ func (n *Node) Do(ctx context.Context, cmd registry.Command, taken func()) (regi
 		return registry.Result{}, err
 	}
 	defer n.space.Release(reserved)
-	if result, wrong := n.plantedAck(cmd); wrong {
-		taken()
-		return result, nil
-	}
 	result, commit, err := n.collector.ProposeInOrder(ctx, cmd, taken)
 	if err != nil {
 		return result, toAPIError(n.blameRules(err))
@@ -58,9 +54,6 @@ func (n *Node) isCrowdAck(cmd registry.Command) bool {
 // client hangs up would cost more than the beat.
 func (n *Node) Beat(ctx context.Context, ns, id string, epoch, seq uint64) (registry.BeatResult, uint64, error) {
 	began := time.Now()
-	if r, revision, wrong := n.plantedBeat(ns, id, epoch, seq); wrong {
-		return r, revision, nil
-	}
 	if !n.holdsEpoch(ns, id, epoch) {
 		return n.beatNamed(ctx, began, &registry.RenewNamed{NS: ns, ID: id, Epoch: epoch, Seq: seq})
 	}
@@ -163,10 +156,6 @@ func (e apiError) Unwrap() error { return e.error }
 // know, and a refusal that it has not applied yet.
 func (n *Node) BeatLater(ns, id string, epoch, seq uint64, w api.BeatWaiter, token uint64) {
 	began := time.Now()
-	if r, revision, wrong := n.plantedBeat(ns, id, epoch, seq); wrong {
-		w.BeatDone(token, r, revision, nil)
-		return
-	}
 	if n.holdsEpoch(ns, id, epoch) {
 		later, due := &laterBeat{node: n, to: w, began: began}, time.Time{}
 		if background, ok := w.(api.BackgroundWaiter); ok {

@@ -35,8 +35,7 @@ type virtualRun struct {
 	duration        time.Duration
 	maxPause        time.Duration // longest time between two faults
 	calm            int           // see options.calm
-	faults          faults
-	disksLoseWrites bool // see faultInjector
+	disksLoseWrites bool          // see faultInjector
 
 	violationDir string        // directory for drawings of histories that cannot be explained
 	decideWithin time.Duration // see the constant
@@ -218,7 +217,7 @@ func (h *virtualRun) startNode(c *cluster, name string) {
 	if _, err := fmt.Sscanf(name, "n%d", &i); err != nil {
 		c.t.Fatal(err)
 	}
-	c.startNodeWith(name, testHost(i), h.nodeConfig(i), options{calm: h.calm, faults: h.faults})
+	c.startNodeWith(name, testHost(i), h.nodeConfig(i), options{calm: h.calm})
 }
 
 // steadyWork repeats the same work on whole nodes that keep little history: it renews

@@ -157,7 +157,6 @@ func (a *admin) checkRestore(n *node) {
 		return
 	}
 	r := registry.NewReplica("restored")
-	r.Plant(a.w.options.Bugs.Registry)
 	if err := a.backup.load(r); err != nil {
 		a.w.fail("backup: %v", err)
 		return

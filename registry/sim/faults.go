@@ -3,8 +3,6 @@ package sim
 import (
 	"cmp"
 	"time"
-
-	"github.com/rollcall/rollcall/registry"
 )
 
 // fault is a kind of fault.
@@ -266,6 +264,4 @@ type Bugs struct {
 	ForgetKey         bool // a repeated grant lacks its idempotency key
 	ResendNewID       bool // a message that is sent again gets a new id
 	MailBeforeCommit  bool // commands for mailboxes are acknowledged when they are proposed
-
-	Registry registry.Faults
 }

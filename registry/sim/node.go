@@ -83,7 +83,6 @@ func (n *node) start() {
 	n.slowCommits, n.proposalAge = nil, 0
 	n.collector.reset()
 	n.replica = registry.NewReplica(n.name)
-	n.replica.Plant(w.options.Bugs.Registry)
 	w.app.configure(n.replica)
 	n.loadImage()
 	n.raft.reset(n)

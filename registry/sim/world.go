@@ -35,9 +35,7 @@
 //	go test ./registry/sim -run TestSeeds -seeds 100000 -v -timeout 1h
 //	go test ./registry/sim -run 'TestSeed$' -seed 42 -v  one seed, with its trace
 //
-// Bugs can be planted to show that the checkers catch them: in the registry
-// ([registry.Faults], only in a build with the tag planted) and in the code around it
-// ([Bugs]).
+// Bugs can be planted to show that the checkers catch them: see [Bugs].
 package sim
 
 import (

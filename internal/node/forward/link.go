@@ -45,9 +45,8 @@ type Stream interface {
 type Link struct {
 	stream  Stream
 	onPulse OnPulse
-	acks    ackTimes          // of Run's goroutine
-	lost    func(error) error // makes the error of a request whose response was lost
-	turns   chan struct{}     // one token for each query in flight
+	acks    ackTimes      // of Run's goroutine
+	turns   chan struct{} // one token for each query in flight
 
 	mu    sync.Mutex
 	last  uint64                 // id of the last request
@@ -72,7 +71,7 @@ var _ collector.Sink = (*Link)(nil)
 
 // NewLink returns the link over a stream that was just dialled.
 func NewLink(s Stream, onPulse OnPulse) *Link {
-	return &Link{stream: s, onPulse: onPulse, lost: indeterminateError, heard: time.Now(), calls: make(map[uint64]pendingCall), turns: make(chan struct{}, asksAtOnce)}
+	return &Link{stream: s, onPulse: onPulse, heard: time.Now(), calls: make(map[uint64]pendingCall), turns: make(chan struct{}, asksAtOnce)}
 }
 
 // Run reads responses until the stream ends, ctx ends, or the leader is silent for
@@ -187,7 +186,7 @@ func (l *Link) failCalls(cause error, selects func(pendingCall) bool) (waiting i
 	l.ended, waiting = cause, len(l.calls)
 	l.mu.Unlock()
 	for _, finish := range failed {
-		_ = finish(0, nil, l.lost(fmt.Errorf("the link to the leader broke: %w", cause)))
+		_ = finish(0, nil, indeterminateError(fmt.Errorf("the link to the leader broke: %w", cause)))
 	}
 	return waiting
 }

@@ -20,7 +20,7 @@ const (
 	backlogReportLife  = 5 * backlogReportEvery
 )
 
-// UplinkConfig configures an Uplink. All fields but LostError are required.
+// UplinkConfig configures an Uplink. All fields are required.
 type UplinkConfig struct {
 	ServerID string
 	Route    *Route
@@ -35,9 +35,6 @@ type UplinkConfig struct {
 	// MayForward reports whether this node may send commands to the leader that it has dialled.
 	// Until then, the link carries only pulses and queries.
 	MayForward func(leader string) bool
-
-	// LostError replaces the error of a request whose response was lost. Only planted bugs set it.
-	LostError func(error) error
 }
 
 // Uplink keeps a Link to whichever other node leads.
@@ -107,9 +104,6 @@ func (u *Uplink) holdStream(nodeCtx, ctx context.Context, leader string) error {
 		return err
 	}
 	link := NewLink(stream, u.cfg.OnPulse)
-	if u.cfg.LostError != nil {
-		link.lost = u.cfg.LostError
-	}
 	u.link.Store(link)
 	defer func() {
 		u.cfg.OnUnlink()

@@ -3,7 +3,6 @@ package leases
 import (
 	"fmt"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -124,7 +123,7 @@ func (t *Table) LoadRenewals(r *record.Reader, wall int64) {
 			r.Fail()
 		}
 		slot, alive := t.FindEpoch(epoch)
-		if r.Failed() || !alive || core.Planted && t.core.Faults.CheckpointIgnored {
+		if r.Failed() || !alive {
 			continue
 		}
 		l := t.At(slot)

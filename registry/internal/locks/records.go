@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
@@ -48,7 +47,7 @@ func (t *Table) FlushSize() int { return t.unflushedBytes }
 func (t *Table) Flush(w *record.Writer) {
 	for epoch, b := range t.unflushed {
 		var value []byte
-		if b != nil && !(core.Planted && t.core.Faults.BlockUnsaved) {
+		if b != nil {
 			value, b.stored = b.record(), true
 		}
 		w.Put(record.KindMeta, blockedKey(epoch), value)

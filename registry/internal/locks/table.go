@@ -191,9 +191,6 @@ func (t *Table) enqueue(c *Contender) {
 	c.waits = c.lock.waiters.PushBack(c)
 	c.lock.version += c.version()
 	t.core.Sum += c.digest()
-	if core.Planted && t.core.Faults.QueueJumped {
-		c.lock.waiters.MoveToFront(c.waits)
-	}
 }
 
 func (t *Table) dequeue(c *Contender) {
@@ -215,9 +212,6 @@ func (t *Table) dequeue(c *Contender) {
 // blockFor blocks a slot for at least the blocking time of a TTL.
 func (t *Table) blockFor(b *BlockedSlot, ttl uint32) {
 	b.Until = max(b.Until, core.AddMS(t.core.ClusterMS, t.blockingTime(ttl)))
-	if core.Planted && t.core.Faults.BlockedTooLong {
-		b.Until += uint64(ttl)
-	}
 	t.block(b)
 	t.noteBlocked(b)
 }

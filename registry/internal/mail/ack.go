@@ -3,8 +3,6 @@ package mail
 import (
 	"cmp"
 	"slices"
-
-	"github.com/rollcall/rollcall/registry/internal/core"
 )
 
 // Ack ends the pending messages of a mailbox up to an offset, and those with the given ids.
@@ -82,9 +80,6 @@ func (r *mailroom) sortByOffset(slots []uint32) []uint32 {
 func (s *Store) endAcked(b *mailbox, slots []uint32) {
 	s.markMailboxChanged(b)
 	s.unlistMessages(b, slots...)
-	if core.Planted && s.core.Faults.OffsetReused && s.at(slots[len(slots)-1]).offset == b.last {
-		s.changeMailbox(b, func(b *mailbox) { b.last-- })
-	}
 	for _, slot := range slots {
 		s.makeTombstone(b, slot, MessageAcked)
 	}

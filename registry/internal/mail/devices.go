@@ -1,10 +1,6 @@
 package mail
 
-import (
-	"slices"
-
-	"github.com/rollcall/rollcall/registry/internal/core"
-)
+import "slices"
 
 // A mailbox falls behind when its lease ends while it has copies, and when a device gets its id
 // while messages wait for the owner. It catches up in the same entry, unless that entry has too
@@ -22,7 +18,7 @@ const catchUpHeadroom = 2
 // AbandonCopies makes the copies in the mailbox of a lease stale. It takes no revision, so that a
 // caller may be between a change and its event.
 func (s *Store) AbandonCopies(link Link) {
-	if b := s.linked(link); b != nil && b.copies > 0 && !(core.Planted && s.core.Faults.CopiesInherited) {
+	if b := s.linked(link); b != nil && b.copies > 0 {
 		if s.isBlocked(b) {
 			s.keepHeldMail(b)
 		}
@@ -215,7 +211,7 @@ func (s *Store) dropStale(b *mailbox, list sequence) {
 // until one does not fit.
 func (s *Store) copyWaiting(b *mailbox, device uint32, owner string) {
 	home := s.mailbox(b.NS, ownerMailbox+owner)
-	if home == nil || core.Planted && s.core.Faults.WaitingSkipped {
+	if home == nil {
 		return
 	}
 	s.entry.copied += len(home.pending)

@@ -166,13 +166,9 @@ func (s *Store) Overdue(now uint64) bool {
 }
 
 func (s *Store) expireMail() {
-	now := s.core.ClusterMS
-	if core.Planted && s.core.Faults.ExpireEarly {
-		now += 5000
-	}
 	for range expirySteps + 2*s.entry.sent {
 		slot, some := s.deadlines.First()
-		if !some || s.at(slot).until > now {
+		if !some || s.at(slot).until > s.core.ClusterMS {
 			return
 		}
 		s.endOverdue(slot)
@@ -206,13 +202,9 @@ func (r *mailroom) hasSiblings(slot uint32) bool {
 }
 
 func (s *Store) forgetTombstones() (forgotten int) {
-	keep := s.limits.TombstoneMS
-	if core.Planted && s.core.Faults.TombstonesDropped {
-		keep = 0
-	}
 	for range expirySteps + 2*s.entry.ended {
 		n, some := s.aging.First()
-		if !some || s.core.ClusterMS-s.oldestTombstoneEnd(n) <= keep && !s.tooManyTombstones() {
+		if !some || s.core.ClusterMS-s.oldestTombstoneEnd(n) <= s.limits.TombstoneMS && !s.tooManyTombstones() {
 			break
 		}
 		s.forgetTombstone(s.boxes[n])

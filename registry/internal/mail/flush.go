@@ -1,9 +1,6 @@
 package mail
 
-import (
-	"github.com/rollcall/rollcall/registry/internal/core"
-	"github.com/rollcall/rollcall/registry/internal/record"
-)
+import "github.com/rollcall/rollcall/registry/internal/record"
 
 // changes lists the changes of mailboxes and messages that the persisted state lacks.
 type changes struct {
@@ -164,14 +161,14 @@ func (s *Store) putMailbox(w *record.Writer, name Identity, kept bool) {
 // putMessage passes a message that changed, and its body if it is new.
 func (s *Store) putMessage(w *record.Writer, slot uint32) {
 	m := s.at(slot)
-	if m.offset == 0 || m.marks&dirty == 0 || core.Planted && s.core.Faults.AckUnsaved && m.state == MessageAcked {
+	if m.offset == 0 || m.marks&dirty == 0 {
 		return
 	}
 	m.marks = m.marks&^dirty | stored
 	key := keepKey(w, s.bodyKey(slot))
 	w.Put(record.KindMessage, key, w.Keep(s.appendRecord(w.Buffer(), slot)))
 	content := s.contentKey(slot)
-	if body, ok := s.unflushed.bodies[content]; ok && !(core.Planted && s.core.Faults.BodyUnsaved) {
+	if body, ok := s.unflushed.bodies[content]; ok {
 		w.Put(record.KindBody, keepKey(w, content), body)
 		delete(s.unflushed.bodies, content) // other messages may share it
 	}

@@ -3,7 +3,6 @@ package mail
 import (
 	"encoding/binary"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/internal/record"
 	"github.com/rollcall/rollcall/registry/internal/slotset"
@@ -22,9 +21,7 @@ func (g Gap) including(offset uint64) Gap {
 
 // widenGap adds the offset of an expired message to the gap of its mailbox.
 func (s *Store) widenGap(b *mailbox, offset uint64) {
-	if !(core.Planted && s.core.Faults.GapForgotten) {
-		s.changeMailbox(b, func(b *mailbox) { b.forgotten = b.forgotten.including(offset) })
-	}
+	s.changeMailbox(b, func(b *mailbox) { b.forgotten = b.forgotten.including(offset) })
 }
 
 // gapsPerIdle is how many gaps of forgotten mailboxes are kept for each idle

@@ -1,7 +1,5 @@
 package mail
 
-import "github.com/rollcall/rollcall/registry/internal/core"
-
 // MaxDevices is how many devices an owner may have. It bounds the work of a message to the owner.
 const MaxDevices = 1000
 
@@ -68,7 +66,7 @@ func (s *Store) mailboxOf(slot uint32) *mailbox { return s.linked(*s.leases.Link
 
 // linkLease links the live lease of a mailbox's id to the mailbox.
 func (s *Store) linkLease(b *mailbox) {
-	if slot, alive := s.leases.Find(b.NS, b.ID); alive && !(core.Planted && s.core.Faults.MailboxUnknown) {
+	if slot, alive := s.leases.Find(b.NS, b.ID); alive {
 		*s.leases.Link(slot) = Link(b.local + 1)
 	}
 }

@@ -1,9 +1,6 @@
 package mail
 
-import (
-	"github.com/rollcall/rollcall/registry/internal/core"
-	"github.com/rollcall/rollcall/registry/internal/digest"
-)
+import "github.com/rollcall/rollcall/registry/internal/digest"
 
 // Identity names an id of a namespace.
 type Identity struct{ NS, ID string }
@@ -94,7 +91,7 @@ func (s *Store) closeMailbox(b *mailbox) {
 
 // RaiseFloor ensures that mailboxes that are opened later give only offsets above last.
 func (s *Store) RaiseFloor(last uint64) {
-	if last <= s.floor || core.Planted && s.core.Faults.FloorForgotten {
+	if last <= s.floor {
 		return
 	}
 	s.core.Sum -= digestFloor(s.floor)

@@ -88,9 +88,6 @@ func (s *Store) countNacks(b *mailbox, slots []uint32, f Failure) (died int) {
 func (s *Store) awaitRetry(b *mailbox, slot uint32, unordered bool) {
 	m := s.at(slot)
 	blocks := m.marks&strict != 0 || !unordered && s.isOrdered(slot, programReader)
-	if core.Planted && s.core.Faults.FailurePassed {
-		blocks = false
-	}
 	s.setBlocking(b, slot, blocks)
 
 	if !s.isForService(slot) {
@@ -105,9 +102,6 @@ func (s *Store) hasUsedAttempts(m *message) bool {
 		limit = cmp.Or(limit, peopleAttempts)
 	}
 
-	if core.Planted && s.core.Faults.NackKills {
-		return m.attempts+1 >= limit
-	}
 	return limit != 0 && m.attempts >= limit
 }
 
@@ -119,9 +113,6 @@ func (s *Store) postponeMessage(b *mailbox, slot uint32) {
 	s.changeMessage(slot, func(m *message) {
 		m.due = core.AddMS(s.core.ClusterMS, nackDelay(m.attempts))
 		m.attempts++
-		if core.Planted && s.core.Faults.BackoffForgotten {
-			m.due = s.core.ClusterMS
-		}
 	})
 }
 

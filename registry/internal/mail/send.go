@@ -27,7 +27,7 @@ func (s *Store) isEarly(p *Post, b *mailbox) bool {
 func (s *Store) Send(p *Post, id string) Result {
 	b := s.currentMailbox(p.NS, id)
 	if b != nil {
-		if slot, known := s.find(b, p.Message); known && !(core.Planted && s.core.Faults.DuplicateSendAgain) {
+		if slot, known := s.find(b, p.Message); known {
 			return s.messageResult(Duplicate, b, slot)
 		}
 	}

@@ -3,7 +3,6 @@ package mail
 import (
 	"encoding/binary"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
@@ -104,7 +103,7 @@ func (s *Store) releaseBody(slot uint32) {
 		s.changeMessage(slot, func(m *message) { m.marks &^= copied })
 		r.sources.set(slot, BodyKey{})
 	}
-	if h.refs--; h.refs > 0 && !(core.Planted && s.core.Faults.SharedBodyDropped) {
+	if h.refs--; h.refs > 0 {
 		r.shares[key] = h
 		return
 	}

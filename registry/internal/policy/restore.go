@@ -3,8 +3,6 @@ package policy
 import (
 	"maps"
 	"slices"
-
-	"github.com/rollcall/rollcall/registry/internal/core"
 )
 
 // Snapshot is a copy of a Store's content. It carries the policy of a cluster across a restore.
@@ -39,7 +37,7 @@ func (s *Store) Merge(cluster *Snapshot) {
 		}
 	}
 	for id, t := range cluster.tokens {
-		if own := s.tokens[id]; own == nil || own.RevokedAt == 0 && !(core.Planted && s.core.Faults.RestoreRevives) {
+		if own := s.tokens[id]; own == nil || own.RevokedAt == 0 {
 			s.putToken(t.Token, 0) // the backup has another cluster time; ageTokens begins again
 		}
 	}
@@ -62,7 +60,7 @@ func (s *Store) mergeTicketKeys(cluster *Snapshot) {
 	}
 	for _, k := range slices.Backward(backup) {
 		switch kept, known := findTicketKey(cluster.ticketKeys[k.NS], k.ID); {
-		case known && kept.RevokedAt == 0 && k.RevokedAt != 0, core.Planted && s.core.Faults.RestoreRevivesKey:
+		case known && kept.RevokedAt == 0 && k.RevokedAt != 0:
 			s.putTicketKey(k)
 		case known:
 		case k.RevokedAt == 0 && k.CreatedAt < cluster.keysTrustedFrom:
