@@ -46,10 +46,10 @@ type machine struct {
 	awaitSynced func(index uint64) error
 	checkSpace  func(bytes uint64) error // refuses a snapshot that is too large for the disk; may be nil
 
-	memory        memory.Limit
-	flushBytes    int
-	expiringUntil atomic.Int64 // when the present mass expiry counts as over, by monotonicNow
-	fanoutUntil   atomic.Int64 // likewise for messages to large rooms
+	memory     memory.Limit
+	flushBytes int
+	// The bursts of entries that postpone a flush; see registry.FlushHint.
+	muchHistory, scattered burst
 
 	mu          sync.RWMutex // guards the fields below
 	replica     *registry.Replica
@@ -207,8 +207,7 @@ func (m *machine) applyToReplica(at registry.Position, e *registry.Entry) regist
 		apply = m.replica.Apply
 	}
 	out := apply(at, e, m.monotonicNow())
-	m.noteMassExpiry(out.Events)
-	m.noteFanout(out.Results)
+	m.noteFlushHint(out.Flush)
 	if m.onApply != nil {
 		m.onApply(out)
 	}

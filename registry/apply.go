@@ -52,6 +52,7 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	out.Mail = asIdentities(s.mail.TakeNotified())
 	changed, acquired := s.locks.TakeChanges()
 	out.Locks, out.Acquired = asLockIdentities(changed), asLockIdentities(acquired)
+	out.Flush = out.flushHint()
 	return out
 }
 

@@ -112,6 +112,8 @@ type Outcome struct {
 	Locks []Identity
 	// Acquired lists a lock once for each contender that became its holder, unless the contender is per request.
 	Acquired []Identity
+	// Flush says whether the next flush should wait for further entries.
+	Flush FlushHint
 }
 
 // AppendResults appends results, for the forwarding stream.

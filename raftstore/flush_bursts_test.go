@@ -9,6 +9,12 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
+// The sizes from which the registry gives a flush hint.
+const (
+	massExpiry  = 100 // leases
+	largeFanout = 100 // recipients
+)
+
 // expireInMass grants and flushes 3,000 leases, and then expires them. It calls check after each entry.
 func expireInMass(t *testing.T, kept uint32, check func(*machine)) *machine {
 	t.Helper()
@@ -85,5 +91,22 @@ func TestRestoreDropsCapturedParts(t *testing.T) {
 	m.setReplica(m.newReplica(), 100, 1, nil)
 	if m.queueCapture(nil); m.image.queue.sizeOfParts() > 0 {
 		t.Error("records of the old replica are queued")
+	}
+}
+
+func TestMessageToLargeRoomPostponesFlushes(t *testing.T) {
+	m := newMachine(t)
+	m.flushBytes = 8 << 20
+	commands := []registry.Command{&registry.SetRules{Level: registry.PresenceRules}, &registry.Serve{Term: 1, ClusterID: "c"}}
+	for i := range largeFanout {
+		commands = append(commands, &registry.Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 60_000, Spec: registry.Spec{Service: "room"}})
+	}
+	m.apply(t, 1, commands...)
+	before := m.postponesFlush()
+	m.apply(t, 2, &registry.Deliver{NS: "ns", Service: "room", TTL: 60_000})
+	during := m.postponesFlush()
+	m.start = m.start.Add(-scatteredGap)
+	if after := m.postponesFlush(); before || !during || after {
+		t.Errorf("postponed before the message: %v, after it: %v, after a pause: %v", before, during, after)
 	}
 }
