@@ -9,10 +9,10 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/rollcall/rollcall/internal/boltpages"
 	"github.com/rollcall/rollcall/internal/lib/memory"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
-	"github.com/rollcall/rollcall/raftstore/pages"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -116,7 +116,7 @@ func checkBackupWithin(f io.ReaderAt, size int64, limit memory.Limit) (BackupInf
 func ScanBackup(f io.ReaderAt, size int64) (BackupInfo, error) {
 	return checkBackup(f, size, func(f io.ReaderAt, size int64) error {
 		check := &imageCheck{foreign: true}
-		if err := pages.Verify(f, size, check.visit); err != nil {
+		if err := boltpages.Verify(f, size, check.visit); err != nil {
 			return err
 		}
 		return check.finish()
@@ -210,7 +210,7 @@ func checkLoadable(f io.ReaderAt, size int64, guard *heapGuard) error {
 		}
 		return loadStoredRecord(r, bucket, key, value)
 	}
-	if err := pages.Verify(f, size, visit); err != nil {
+	if err := boltpages.Verify(f, size, visit); err != nil {
 		return err
 	}
 	if err := check.finish(); err != nil {

@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rollcall/rollcall/internal/boltpages"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
-	"github.com/rollcall/rollcall/raftstore/pages"
 )
 
 const (
@@ -88,7 +88,7 @@ func verifySnapshotCopy(dir, id string) error {
 func verifySnapshotRecords(ctx context.Context, path string) error {
 	return readSnapshot(path, func(f *os.File, h format.FrameHeader) error {
 		check, size := &imageCheck{foreign: true}, int64(h.Length)
-		err := pages.Verify(io.NewSectionReader(f, int64(len(h.Append(nil))), size), size, func(bucket string, key, value []byte) error {
+		err := boltpages.Verify(io.NewSectionReader(f, int64(len(h.Append(nil))), size), size, func(bucket string, key, value []byte) error {
 			if err := ctx.Err(); err != nil {
 				return err
 			}

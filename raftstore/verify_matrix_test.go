@@ -17,13 +17,13 @@ import (
 	bolt "go.etcd.io/bbolt"
 	"pgregory.net/rapid"
 
+	"github.com/rollcall/rollcall/internal/boltpages"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
-	"github.com/rollcall/rollcall/raftstore/pages"
 )
 
 // matrix damages one file of a valid directory in one place after the other, and counts
@@ -84,10 +84,10 @@ func (m *matrix) verify(file []byte) error {
 	r := bytes.NewReader(file)
 	if m.name == imageName {
 		c := &imageCheck{owner: own}
-		return errors.Join(pages.Verify(r, r.Size(), c.visit), c.finish())
+		return errors.Join(boltpages.Verify(r, r.Size(), c.visit), c.finish())
 	}
 	c := raftlog.NewCheck(own, 0)
-	return errors.Join(pages.Verify(r, r.Size(), c.Visit), c.Finish())
+	return errors.Join(boltpages.Verify(r, r.Size(), c.Visit), c.Finish())
 }
 
 func (m *matrix) incarnation() string {
@@ -487,7 +487,7 @@ func TestSoundPagesAreNotRefused(t *testing.T) {
 			must(t, db.Update(func(tx *bolt.Tx) error { return churn(tx, rng, keys, length) }))
 			f, err := os.ReadFile(file)
 			must(t, err)
-			if err := pages.Verify(bytes.NewReader(f), int64(len(f)), func(string, []byte, []byte) error { return nil }); err != nil {
+			if err := boltpages.Verify(bytes.NewReader(f), int64(len(f)), func(string, []byte, []byte) error { return nil }); err != nil {
 				rt.Fatal(err)
 			}
 		}

@@ -19,12 +19,12 @@ import (
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
 
+	"github.com/rollcall/rollcall/internal/boltpages"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
-	"github.com/rollcall/rollcall/raftstore/pages"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -352,7 +352,7 @@ func FuzzVerifyPages(f *testing.F) {
 		c := bytes.Clone(b)
 		at %= uint32(len(c) - 4)
 		binary.LittleEndian.PutUint32(c[at:], binary.LittleEndian.Uint32(c[at:])^xor)
-		_ = pages.Verify(io.NewSectionReader(bytes.NewReader(c), 0, int64(len(c))), int64(len(c)), // it must not panic
+		_ = boltpages.Verify(io.NewSectionReader(bytes.NewReader(c), 0, int64(len(c))), int64(len(c)), // it must not panic
 			func(string, []byte, []byte) error { return nil })
 	})
 }
@@ -510,7 +510,7 @@ func TestOlderNodeFile(t *testing.T) {
 	must(t, d.Close())
 }
 
-// The parts of bbolt's format that only the tests need; package pages has the others.
+// The parts of bbolt's format that only the tests need; package boltpages has the others.
 const (
 	pageHeaderSize = 16
 	elementSize    = 16

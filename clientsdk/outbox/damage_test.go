@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/boltpages"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
-	"github.com/rollcall/rollcall/raftstore/pages"
 	"go.etcd.io/bbolt"
 )
 
@@ -125,7 +125,7 @@ func (h *harmed) flip(at int, bits byte) bool {
 	h.t.Helper()
 	file := slices.Clone(h.sound)
 	file[at] ^= bits
-	unsound := pages.Verify(bytes.NewReader(file), int64(len(file)), func(string, []byte, []byte) error { return nil }) != nil
+	unsound := boltpages.Verify(bytes.NewReader(file), int64(len(file)), func(string, []byte, []byte) error { return nil }) != nil
 	if unsound && rand.N(30) > 0 { // try only some of them, because writing the file takes long
 		return true
 	}

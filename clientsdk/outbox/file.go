@@ -20,7 +20,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/raftstore/pages"
+	"github.com/rollcall/rollcall/internal/boltpages"
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
 )
@@ -308,7 +308,7 @@ func verifyPages(f *os.File) error {
 	if err != nil {
 		return err
 	}
-	if err := pages.Verify(f, info.Size(), func(string, []byte, []byte) error { return nil }); err != nil {
+	if err := boltpages.Verify(f, info.Size(), func(string, []byte, []byte) error { return nil }); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return nil

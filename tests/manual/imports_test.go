@@ -34,15 +34,15 @@ registry/internal/locks registry/internal/owners: registry/internal/*
 registry: internal/tableid registry/wheel registry/internal/*
 registry/watch: registry
 registry/sim internal/tools/replicatest: registry
-raftstore/pages:
+internal/boltpages:
 raftstore/internal/journal raftstore/internal/failpoint raftstore/internal/chanlock raftstore/internal/raftlogger:
 raftstore/internal/watchdog raftstore/internal/durable: raftstore/internal/failpoint
 raftstore/internal/format: registry
-raftstore/internal/boltfile raftstore/internal/raftfix: raftstore/pages raftstore/internal/*
+raftstore/internal/boltfile raftstore/internal/raftfix: internal/boltpages raftstore/internal/*
 raftstore/internal/replication raftstore/internal/storetest: raftstore/internal/*
 raftstore/internal/raftlog: raftstore/internal/*
 raftstore/internal/election: raftstore/internal/*
-raftstore: registry raftstore/pages raftstore/internal/*
+raftstore: registry internal/boltpages raftstore/internal/*
 gossip/gossiptest internal/peer/peertest:
 gossip: gossip/gossiptest
 internal/sdk/callback internal/sdk/bootclock internal/sdk/private internal/sdk/defaultlog internal/sdk/holding:
@@ -52,7 +52,7 @@ clientsdk: api/wire internal/sdk/*
 clientsdk/js:
 clientsdk/admin: api/wire clientsdk internal/sdk/*
 internal/sdk/credentials: clientsdk internal/sdk/transport
-clientsdk/outbox: clientsdk api/wire raftstore/pages internal/sdk/*
+clientsdk/outbox: clientsdk api/wire internal/boltpages internal/sdk/*
 internal/catalog: api/wire registry
 internal/catalog/ownhost:
 internal/incident: api/wire registry internal/catalog internal/advice

@@ -14,9 +14,9 @@ import (
 
 	bolt "go.etcd.io/bbolt"
 
+	"github.com/rollcall/rollcall/internal/boltpages"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
-	"github.com/rollcall/rollcall/raftstore/pages"
 )
 
 // bbolt reads a database through a memory mapping. When the file outgrows the mapping,
@@ -95,7 +95,7 @@ func CatchPanic(f func() error) (err error) {
 }
 
 // Verify verifies a database without bbolt.
-func Verify(path string, visit pages.Visitor, finish func() error) error {
+func Verify(path string, visit boltpages.Visitor, finish func() error) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ func Verify(path string, visit pages.Visitor, finish func() error) error {
 	if err != nil {
 		return err
 	}
-	if err := pages.Verify(f, info.Size(), visit); err != nil {
+	if err := boltpages.Verify(f, info.Size(), visit); err != nil {
 		return err
 	}
 	return finish()

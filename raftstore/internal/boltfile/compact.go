@@ -10,10 +10,10 @@ import (
 
 	bolt "go.etcd.io/bbolt"
 
+	"github.com/rollcall/rollcall/internal/boltpages"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
-	"github.com/rollcall/rollcall/raftstore/pages"
 )
 
 // bbolt reuses free pages, but never shrinks a file. A compaction returns them to the file system
@@ -41,7 +41,7 @@ type Compaction struct {
 	Path        string // of the database
 	Interrupted func() error
 	CheckSpace  func(bytes uint64) error
-	Visit       pages.Visitor // verifies the copy, with Finish
+	Visit       boltpages.Visitor // verifies the copy, with Finish
 	Finish      func() error
 
 	// DB is the copy, from OpenCopy on. After Replace the owner takes it, and leaves nil or the

@@ -3,14 +3,14 @@ package boltfile
 import (
 	"io"
 
-	"github.com/rollcall/rollcall/raftstore/pages"
+	"github.com/rollcall/rollcall/internal/boltpages"
 	bolt "go.etcd.io/bbolt"
 )
 
 // Packed is a copy of a database that has only its records. Snapshots, backups and
 // compactions write such copies. The file itself also has deleted records, in its free pages.
 type Packed struct {
-	file    *pages.Packed
+	file    *boltpages.Packed
 	writing bool // values are read, not only measured
 }
 
@@ -41,13 +41,13 @@ func Pack(tx *bolt.Tx, interrupted func() error) (*Packed, error) {
 		}
 	}
 	return c, CatchPanic(func() error {
-		var buckets []pages.Bucket
+		var buckets []boltpages.Bucket
 		err := tx.ForEach(func(name []byte, b *bolt.Bucket) error {
-			buckets = append(buckets, pages.Bucket{Name: string(name), ForEach: records(b)})
+			buckets = append(buckets, boltpages.Bucket{Name: string(name), ForEach: records(b)})
 			return nil
 		})
 		if err == nil {
-			c.file, err = pages.Pack(pageSize, buckets)
+			c.file, err = boltpages.Pack(pageSize, buckets)
 		}
 		return err
 	})

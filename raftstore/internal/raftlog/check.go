@@ -38,7 +38,7 @@ func NewCheck(owner format.FileOwner, snapshot uint64) *Check {
 	return &Check{owner: owner, snapshot: snapshot, internalEntries: make(map[uint64]struct{})}
 }
 
-// Visit verifies the next record of raft.db. It is a pages.Visitor.
+// Visit verifies the next record of raft.db. It is a boltpages.Visitor.
 func (c *Check) Visit(bucket string, key, value []byte) (err error) {
 	switch bucket {
 	case format.HeadBucket:

@@ -1,4 +1,4 @@
-// Package pages verifies the pages of a bbolt file before bbolt opens it ([Verify]), and
+// Package boltpages verifies the pages of a bbolt file before bbolt opens it ([Verify]), and
 // writes files without free pages ([Pack]).
 //
 // bbolt trusts the file. With one flipped byte it may return a wrong value, lose the
@@ -9,7 +9,7 @@
 // Verify checks the structure only. The pages have no checksums, so that the caller must
 // detect a flipped byte in a key or a value. The caller also holds bbolt's lock, or one
 // of its own, so that no other process writes to the file meanwhile.
-package pages
+package boltpages
 
 import (
 	"bytes"
