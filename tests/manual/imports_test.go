@@ -191,6 +191,44 @@ func TestImportsGoDown(t *testing.T) {
 	}
 }
 
+// TestSDKImportsNothingUnderRaftstore follows the imports of the SDK's source to their ends, whatever
+// layers allows. Package rollcalltest is exempt, since it runs a node.
+func TestSDKImportsNothingUnderRaftstore(t *testing.T) {
+	imports := make(map[string][]string) // by package
+	for _, file := range goFiles(t) {
+		if !strings.HasSuffix(file, "_test.go") {
+			dir := filepath.ToSlash(filepath.Dir(file))
+			imported, _ := readImports(t, file)
+			imports[dir] = append(imports[dir], imported...)
+		}
+	}
+
+	seen := make(map[string]bool)
+	var follow func(chain, dir string)
+	follow = func(chain, dir string) {
+		if isUnder(dir, "raftstore") {
+			t.Errorf("got the imports %s, want nothing under raftstore", chain)
+			return
+		}
+		if seen[dir] {
+			return
+		}
+		seen[dir] = true
+		for _, imported := range imports[dir] {
+			follow(chain+" → "+imported, imported)
+		}
+	}
+
+	for dir := range imports {
+		if isUnder(dir, "clientsdk") && dir != "clientsdk/rollcalltest" || isUnder(dir, "internal/sdk") {
+			follow(dir, dir)
+		}
+	}
+}
+
+// isUnder reports whether dir is folder, or lies in it.
+func isUnder(dir, folder string) bool { return strings.HasPrefix(dir+"/", folder+"/") }
+
 func parseLayers(t *testing.T) map[string]layer {
 	t.Helper()
 	table := make(map[string]layer)
