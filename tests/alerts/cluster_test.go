@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // cluster is three nodes, and the job under which Prometheus scrapes them.

@@ -23,8 +23,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // hush is in every secret of these tests.

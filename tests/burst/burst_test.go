@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // A workload is one kind of request. name differs for each call.

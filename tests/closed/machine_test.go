@@ -22,9 +22,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/lab"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 func TestCommandsBesideANodePublishItsAddress(t *testing.T) {

@@ -17,9 +17,9 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/admin"
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // command prepares a rollcall command with the driver's environment, but without its proxy.

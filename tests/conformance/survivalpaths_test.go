@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/proxytest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )

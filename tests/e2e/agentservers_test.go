@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 func TestAgentOutlivesItsOnlyAddress(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // process is one node. Its data and addresses outlive the process.

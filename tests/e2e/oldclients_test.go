@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // TestLastReleaseWorksWithNewNodes starts the Go client, the agent and the commands of the last

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/localcluster"
 )
 
 // unresolvable is a name that Go's resolver refuses without asking a server (RFC 7686).

@@ -119,12 +119,13 @@ docs/examples/backend docs/examples/balanced docs/examples/scheduler docs/exampl
 internal/tools/shop: clientsdk api/wire internal/sdk/*
 docs/examples/chat: api/wire clientsdk clientsdk/js internal/node internal/node/config
 internal/demo: api api/wire clientsdk clientsdk/admin internal/catalog internal/incident/receivers internal/node internal/node/config internal/peer internal/sdk/*
-internal/tools/localcluster internal/tools/loadgen/driver:
-internal/tools/clustertest: internal/tools/localcluster
+internal/localcluster internal/loadgen/driver:
+internal/loadgen: internal/loadgen/driver internal/localcluster api/wire
+internal/tools/clustertest: internal/localcluster
 internal/tools/proxytest: internal/tools/clustertest
-internal/tools/lab internal/tools/loadgen: internal/tools/* api/wire
+internal/tools/lab: internal/tools/* internal/localcluster api/wire
 internal/tools/backdate: raftstore registry
-internal/tools/nemesis: internal/tools/* api api/wire clientsdk internal/membership raftstore internal/sdk/*
+internal/tools/nemesis: internal/tools/* internal/localcluster api api/wire clientsdk internal/membership raftstore internal/sdk/*
 internal/cli/exit internal/cli/render: api/wire
 internal/cli/flagparse: internal/cli/*
 internal/cli/command: internal/cli/* api/wire clientsdk clientsdk/admin internal/catalog internal/secret internal/sdk/*
@@ -136,7 +137,7 @@ internal/cli/lease: internal/incident internal/job internal/agent/probe internal
 internal/cli/query internal/cli/mail: internal/webhook internal/incident internal/incident/* internal/cli/* api/wire clientsdk internal/catalog internal/sdk/*
 internal/cli/incidents internal/cli/status: internal/cli/* clientsdk api/wire internal/catalog internal/incident internal/sdk/* internal/advice
 internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node/recovery internal/secret internal/backup raftstore registry internal/sdk/* internal/advice
-internal/cli/bench: internal/cli/* internal/tools/loadgen internal/sdk/credentials
+internal/cli/bench: internal/cli/* internal/loadgen internal/sdk/credentials
 internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/catalog internal/membership internal/secret internal/backup internal/settings internal/sdk/* internal/advice
 internal/cli/server: internal/cli/* api clientsdk internal/demo internal/node internal/node/config internal/settings internal/membership internal/secret internal/service internal/sdk/*
 internal/cli/agent: internal/cli/* api/consul api/wire internal/agent internal/agent/failover internal/agent/link internal/catalog internal/service internal/settings

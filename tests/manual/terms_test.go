@@ -123,7 +123,7 @@ func isProductSource(name string) bool {
 		return false
 	}
 	within := func(dir string) bool { return strings.HasPrefix(name, dir+"/") }
-	return within("internal/tools/loadgen") || !slices.ContainsFunc([]string{"internal/tools", "registry/sim"}, within)
+	return within("internal/loadgen") || !slices.ContainsFunc([]string{"internal/tools", "registry/sim"}, within)
 }
 
 func TestMessagesUseTheFieldsTerms(t *testing.T) {

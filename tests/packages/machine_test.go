@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/localcluster"
 )
 
 // timeout bounds every command and every wait. Nothing takes nearly as long on an idle machine.

@@ -20,10 +20,10 @@ import (
 
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/admin"
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/sdk/credentials"
 	"github.com/rollcall/rollcall/internal/sdk/private"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // minCapacity is the capacity in bytes with which a node keeps all tombstones of the chat. They may take an eighth.

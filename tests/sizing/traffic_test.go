@@ -14,7 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/admin"
-	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/loadgen/driver"
 )
 
 // workers is the number of requests in flight. It is enough to share commits.

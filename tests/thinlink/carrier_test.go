@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // envIsolated is set in the copy of a test that runs in its own network namespace.

@@ -15,8 +15,8 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/admin"
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/proxytest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )

@@ -83,7 +83,7 @@ export function startProgram(path, args, variables) {
 }
 
 /**
- * Reserves a free address until this process ends, as `Ports` in internal/tools/localcluster does: the port is below the
+ * Reserves a free address until this process ends, as `Ports` in internal/localcluster does: the port is below the
  * ephemeral ports, and its lock against other tests is a socket bound to the port below it.
  */
 export function findFreeAddress() {

@@ -14,8 +14,8 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/loadgen"
 	"github.com/rollcall/rollcall/internal/sdk/credentials"
-	"github.com/rollcall/rollcall/internal/tools/loadgen"
 )
 
 // Commands returns the top-level commands of this package.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/exit"
-	"github.com/rollcall/rollcall/internal/tools/loadgen"
+	"github.com/rollcall/rollcall/internal/loadgen"
 )
 
 var rollcall = clitest.Of(Commands)

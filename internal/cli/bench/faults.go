@@ -12,7 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
-	"github.com/rollcall/rollcall/internal/tools/loadgen"
+	"github.com/rollcall/rollcall/internal/loadgen"
 )
 
 func newStormCmd() *cobra.Command {

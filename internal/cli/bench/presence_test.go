@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/internal/cli/clitest"
-	"github.com/rollcall/rollcall/internal/tools/loadgen"
+	"github.com/rollcall/rollcall/internal/loadgen"
 )
 
 func TestBenchPresenceTable(t *testing.T) {

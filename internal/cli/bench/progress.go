@@ -7,7 +7,7 @@ import (
 
 	"github.com/schollz/progressbar/v3"
 
-	"github.com/rollcall/rollcall/internal/tools/loadgen"
+	"github.com/rollcall/rollcall/internal/loadgen"
 )
 
 // lineInterval is how often progress is printed as a line if there is no terminal.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
-	"github.com/rollcall/rollcall/internal/tools/loadgen"
+	"github.com/rollcall/rollcall/internal/loadgen"
 )
 
 // newRenewCmd returns the command that renews leases. It has two names: bench and bench

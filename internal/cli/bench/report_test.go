@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/tools/loadgen"
+	"github.com/rollcall/rollcall/internal/loadgen"
 )
 
 func TestNumbersHaveCommas(t *testing.T) {

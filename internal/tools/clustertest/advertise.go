@@ -4,7 +4,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/localcluster"
 )
 
 // NewAdvertising prepares one node that listens on loopback, but advertises another address of this

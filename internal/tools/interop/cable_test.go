@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // outage is what a cut network does with traffic.

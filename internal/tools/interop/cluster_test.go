@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // node is one process of rollcall.

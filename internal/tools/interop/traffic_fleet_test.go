@@ -15,8 +15,8 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 

@@ -34,7 +34,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/localcluster"
 )
 
 // Addresses of a lab. Peers contains all hosts, which are numbered from 1. Caller is

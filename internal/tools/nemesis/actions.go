@@ -17,8 +17,8 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/lab"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 	"github.com/rollcall/rollcall/raftstore"
 )
 

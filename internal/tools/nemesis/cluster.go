@@ -13,8 +13,8 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/lab"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // cluster is the cluster under test.

@@ -7,7 +7,7 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/loadgen/driver"
 )
 
 // httpConn is one keep-alive connection of HTTP/1.1. Like the connections of

@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/localcluster"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/localcluster"
 )
 
 // thisProgram is the path by which this program starts itself as a server.

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/lib/sse"
-	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/localcluster"
 )
 
 // rollcall is a cluster of three nodes.

@@ -15,8 +15,8 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/admin"
+	"github.com/rollcall/rollcall/internal/loadgen/driver"
 	"github.com/rollcall/rollcall/internal/sdk/private"
-	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 )
 
 // The configurations of the Go SDK that are measured.

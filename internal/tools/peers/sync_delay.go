@@ -12,7 +12,7 @@ import (
 	"unsafe"
 
 	"github.com/prometheus/procfs"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"golang.org/x/sys/unix"
 )
 

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/localcluster"
 )
 
 const (

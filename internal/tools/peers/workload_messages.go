@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/google/uuid"
-	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/loadgen/driver"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/procfs"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
-	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/loadgen/driver"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 

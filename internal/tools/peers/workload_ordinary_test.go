@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/localcluster"
 )
 
 // fakeKeeper notes when each client starts. Its first lease may expire.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/procfs"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/localcluster"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/procfs"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
-	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/loadgen/driver"
 )
 
 // peer is a system under test in one configuration.

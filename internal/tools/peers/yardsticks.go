@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/loadgen/driver"
 )
 
 // yardstickWorkload measures what the machine does if a server has nothing to do.

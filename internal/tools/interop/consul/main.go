@@ -25,7 +25,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/localcluster"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/localcluster"
 )
 
 // fakeNodes are nodes that serve one registry. After the leader is killed, they refuse

@@ -17,7 +17,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
-	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/loadgen/driver"
 )
 
 // lastMoments is how long requests in flight may still take after the run was stopped.

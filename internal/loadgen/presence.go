@@ -12,7 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/fdlimit"
-	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/loadgen/driver"
 )
 
 // Phases of the presence scenario, after PhaseConnect.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/localcluster"
 )
 
 // Phases of a run that kills leaders.

@@ -13,7 +13,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/loadgen/driver"
 )
 
 // messageTTL is the TTL of messages, so that those that a run leaves behind do not

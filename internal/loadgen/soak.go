@@ -11,7 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
-	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/loadgen/driver"
 )
 
 // PhaseSoak is the phase in which all loads of a soak run at the same time.
