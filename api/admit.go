@@ -12,7 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/apipath"
+	"github.com/rollcall/rollcall/internal/protocol/apipath"
 )
 
 // admitRequest reads the URL and decides whether the caller may send the request. It does

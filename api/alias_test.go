@@ -9,7 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/apipath"
+	"github.com/rollcall/rollcall/internal/protocol/apipath"
 	"github.com/rollcall/rollcall/registry"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/hostname"
+	"github.com/rollcall/rollcall/internal/protocol/hostname"
 )
 
 func TestReportRunRepeatsTheSameReport(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"weak"
 
-	"github.com/rollcall/rollcall/internal/lib/memory"
+	"github.com/rollcall/rollcall/internal/memory"
 	"github.com/rollcall/rollcall/registry"
 )
 

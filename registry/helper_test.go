@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/rollcall/rollcall/internal/lib/hostname"
+	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/registry/internal/hold"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/locks"

@@ -3,7 +3,7 @@ package registry
 import (
 	"slices"
 
-	"github.com/rollcall/rollcall/internal/lib/hostname"
+	"github.com/rollcall/rollcall/internal/protocol/hostname"
 )
 
 // keepHost returns the meta after a patch, with the host from the meta before it. Libraries add that

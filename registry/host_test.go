@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/rollcall/rollcall/internal/lib/hostname"
+	"github.com/rollcall/rollcall/internal/protocol/hostname"
 )
 
 func TestReplacedMetaKeepsTheHost(t *testing.T) {

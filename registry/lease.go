@@ -3,7 +3,7 @@ package registry
 import (
 	"slices"
 
-	"github.com/rollcall/rollcall/internal/lib/ticketid"
+	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/rollcall/rollcall/internal/lib/ticketid"
+	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 )
 
 var someSender = rapid.SampledFrom([]string{"", "", "", "owner:ann", "owner:ann", "token:t"})

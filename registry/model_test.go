@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/rollcall/rollcall/internal/lib/hostname"
+	"github.com/rollcall/rollcall/internal/protocol/hostname"
 )
 
 // model is a simple registry without regard for memory and speed. It has a map of leases

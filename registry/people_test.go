@@ -6,7 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/rollcall/rollcall/internal/lib/ticketid"
+	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 	"github.com/rollcall/rollcall/registry/internal/bans"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 )

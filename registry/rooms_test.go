@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/rollcall/rollcall/internal/lib/ticketid"
+	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 )
 
 var annsTab = ticketid.Prefix("ann") + "d"

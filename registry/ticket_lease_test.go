@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/lib/ticketid"
+	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 )
 
 // newVisitedFleet returns a fleet whose first leases are 20 instances. 80 leases of tickets follow,

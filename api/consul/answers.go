@@ -13,7 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/codec"
-	"github.com/rollcall/rollcall/internal/lib/memory"
+	"github.com/rollcall/rollcall/internal/memory"
 )
 
 const (

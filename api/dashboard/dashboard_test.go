@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rollcall/rollcall/internal/lib/apipath"
+	"github.com/rollcall/rollcall/internal/protocol/apipath"
 )
 
 const thirdParty = "third_party/"

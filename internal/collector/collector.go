@@ -31,8 +31,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/lib/memory"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/memory"
 	"github.com/rollcall/rollcall/registry"
 )
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/internal/lib/hostname"
-	"github.com/rollcall/rollcall/internal/lib/lockname"
+	"github.com/rollcall/rollcall/internal/protocol/hostname"
+	"github.com/rollcall/rollcall/internal/protocol/lockname"
 )
 
 const (

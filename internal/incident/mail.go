@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/thing"
 	"github.com/rollcall/rollcall/internal/lib/words"
+	"github.com/rollcall/rollcall/internal/protocol/thing"
 )
 
 // A finding about mail stands for the mailboxes of one fleet. Package mailwatch states it. This file has what the

@@ -6,8 +6,8 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
-	"github.com/rollcall/rollcall/internal/lib/thing"
 	"github.com/rollcall/rollcall/internal/lib/words"
+	"github.com/rollcall/rollcall/internal/protocol/thing"
 )
 
 const displacedText = "is late: a registered lease has taken its id, so its pings are refused; end that lease, or retire the job"

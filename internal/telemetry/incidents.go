@@ -9,7 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
-	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/internal/protocol/thing"
 )
 
 var incidentsOpen = describe("incidents_open", "Open incidents of all namespaces, by the kind of their subject. One of the kind namespace says that a limit of open incidents is reached.", "kind", "silenced")

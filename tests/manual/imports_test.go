@@ -12,11 +12,10 @@ import (
 	"testing"
 )
 
-const (
-	module = "github.com/rollcall/rollcall/"
-	// libraries import nothing of this module, and every package may import them.
-	libraries = "internal/lib/"
-)
+const module = "github.com/rollcall/rollcall/"
+
+// leaves import nothing of this module, and every package may import them.
+var leaves = layer{imports: []string{"internal/lib/*", "internal/protocol/*", "internal/memory"}}
 
 // layers says what the source of each package may import, which must be in an earlier line. A name
 // that ends in /* stands for the packages under that folder. Tests may import from all earlier lines.
@@ -171,13 +170,13 @@ func TestImportsGoDown(t *testing.T) {
 		}
 		found[dir] = true
 		own, listed := table[dir]
-		if !listed && !strings.HasPrefix(dir, libraries) {
+		if !listed && !leaves.allows(dir) {
 			t.Errorf("%s: add a line for its package to layers", file)
 			continue
 		}
 		for _, imported := range imports {
 			switch {
-			case listed && strings.HasPrefix(imported, libraries):
+			case listed && leaves.allows(imported):
 			case table[imported].line >= own.line:
 				t.Errorf("%s imports %s, which must be in an earlier line of layers", file, imported)
 			case !own.allows(imported) && !strings.HasSuffix(file, "_test.go"):

@@ -10,7 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/api/internal/ops"
-	"github.com/rollcall/rollcall/internal/lib/memory"
+	"github.com/rollcall/rollcall/internal/memory"
 )
 
 func TestHeartbeatsHaveCapacityThatOtherBodiesCannotTake(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/health"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/thing"
 	"github.com/rollcall/rollcall/internal/lib/words"
+	"github.com/rollcall/rollcall/internal/protocol/thing"
 )
 
 func (n *namespace) readServices() []wire.Thing {

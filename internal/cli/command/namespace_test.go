@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/apipath"
+	"github.com/rollcall/rollcall/internal/protocol/apipath"
 )
 
 // boundNode is a node on which the text of a token lists its namespaces. The token "all" has no bindings.

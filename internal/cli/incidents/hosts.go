@@ -15,8 +15,8 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/incident"
-	"github.com/rollcall/rollcall/internal/lib/hostname"
-	"github.com/rollcall/rollcall/internal/lib/lockname"
+	"github.com/rollcall/rollcall/internal/protocol/hostname"
+	"github.com/rollcall/rollcall/internal/protocol/lockname"
 )
 
 const (

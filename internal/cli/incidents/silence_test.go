@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/internal/cli/clitest"
-	"github.com/rollcall/rollcall/internal/lib/lockname"
+	"github.com/rollcall/rollcall/internal/protocol/lockname"
 )
 
 func TestEndedSilenceHasTheNameOfALockThatWasStoredByItsKey(t *testing.T) {

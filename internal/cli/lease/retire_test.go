@@ -5,7 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
-	"github.com/rollcall/rollcall/internal/lib/hostname"
+	"github.com/rollcall/rollcall/internal/protocol/hostname"
 )
 
 func TestRetiringAJobDoesNotNameTheOperatorsHost(t *testing.T) {

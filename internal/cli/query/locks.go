@@ -16,8 +16,8 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
-	"github.com/rollcall/rollcall/internal/lib/lockname"
-	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/internal/protocol/lockname"
+	"github.com/rollcall/rollcall/internal/protocol/thing"
 )
 
 // locksCommand is rollcall locks.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
-	"github.com/rollcall/rollcall/internal/lib/memory"
+	"github.com/rollcall/rollcall/internal/memory"
 )
 
 // limitMemory returns the memory limit of the process: the lowest limit of its cgroup and the

@@ -10,7 +10,7 @@ import (
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
-	"github.com/rollcall/rollcall/internal/lib/memory"
+	"github.com/rollcall/rollcall/internal/memory"
 )
 
 func TestLimitIsTheLowerOfCgroupAndGOMEMLIMIT(t *testing.T) {

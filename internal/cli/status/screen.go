@@ -11,8 +11,8 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/advice"
 	"github.com/rollcall/rollcall/internal/cli/command"
-	"github.com/rollcall/rollcall/internal/lib/thing"
 	"github.com/rollcall/rollcall/internal/lib/words"
+	"github.com/rollcall/rollcall/internal/protocol/thing"
 )
 
 // The size of the summary, unless it is wide.

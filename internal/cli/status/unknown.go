@@ -14,8 +14,8 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
-	"github.com/rollcall/rollcall/internal/lib/thing"
 	"github.com/rollcall/rollcall/internal/lib/words"
+	"github.com/rollcall/rollcall/internal/protocol/thing"
 )
 
 // unknownName returns the error for a name that no thing has, with what the user may have meant.

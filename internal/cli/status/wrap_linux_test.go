@@ -12,7 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
-	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/internal/protocol/thing"
 )
 
 const refusedCheck = `0 of 1 instance healthy; shop@nas failed its check: Get "http://127.0.0.1:8080/api/v1/healthz": ` +

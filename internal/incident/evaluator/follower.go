@@ -15,8 +15,8 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/calendar"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/job"
-	"github.com/rollcall/rollcall/internal/lib/hostname"
-	"github.com/rollcall/rollcall/internal/lib/lockname"
+	"github.com/rollcall/rollcall/internal/protocol/hostname"
+	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/registry"
 )
 

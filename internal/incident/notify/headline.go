@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/thing"
 	"github.com/rollcall/rollcall/internal/lib/words"
+	"github.com/rollcall/rollcall/internal/protocol/thing"
 )
 
 // A headline must fit into a phone's notification. It has a clause for each kind and state:

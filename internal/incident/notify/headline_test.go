@@ -7,8 +7,8 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
-	"github.com/rollcall/rollcall/internal/lib/lockname"
-	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/internal/protocol/lockname"
+	"github.com/rollcall/rollcall/internal/protocol/thing"
 )
 
 // put registers a lease, and expire ends it.

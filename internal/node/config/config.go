@@ -21,7 +21,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/incident/receivers"
-	"github.com/rollcall/rollcall/internal/lib/memory"
+	"github.com/rollcall/rollcall/internal/memory"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/registry"

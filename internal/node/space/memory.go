@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/lib/memory"
 	"github.com/rollcall/rollcall/internal/lib/steady"
+	"github.com/rollcall/rollcall/internal/memory"
 )
 
 // Heap is the result of the latest garbage collection.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/advice"
-	"github.com/rollcall/rollcall/internal/lib/memory"
+	"github.com/rollcall/rollcall/internal/memory"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
 )

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rollcall/rollcall/internal/lib/lockname"
+	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/ordered"
