@@ -191,9 +191,23 @@ func TestImportsGoDown(t *testing.T) {
 	}
 }
 
-// TestSDKImportsNothingUnderRaftstore follows the imports of the SDK's source to their ends, whatever
-// layers allows. Package rollcalltest is exempt, since it runs a node.
+// TestSDKImportsNothingUnderRaftstore exempts package rollcalltest, since it runs a node.
 func TestSDKImportsNothingUnderRaftstore(t *testing.T) {
+	checkImportsAvoid(t, "raftstore", func(dir string) bool {
+		return isUnder(dir, "clientsdk") && dir != "clientsdk/rollcalltest" || isUnder(dir, "internal/sdk")
+	})
+}
+
+func TestProductImportsNoTool(t *testing.T) {
+	checkImportsAvoid(t, "internal/tools", func(dir string) bool {
+		return isUnder(dir, "cmd") || isUnder(dir, "clientsdk")
+	})
+}
+
+// checkImportsAvoid follows the imports of the selected packages' source to their ends, whatever
+// layers allows. It fails if one of them is under folder.
+func checkImportsAvoid(t *testing.T, folder string, selected func(dir string) bool) {
+	t.Helper()
 	imports := make(map[string][]string) // by package
 	for _, file := range goFiles(t) {
 		if !strings.HasSuffix(file, "_test.go") {
@@ -206,8 +220,8 @@ func TestSDKImportsNothingUnderRaftstore(t *testing.T) {
 	seen := make(map[string]bool)
 	var follow func(chain, dir string)
 	follow = func(chain, dir string) {
-		if isUnder(dir, "raftstore") {
-			t.Errorf("got the imports %s, want nothing under raftstore", chain)
+		if isUnder(dir, folder) {
+			t.Errorf("got the imports %s, want nothing under %s", chain, folder)
 			return
 		}
 		if seen[dir] {
@@ -220,7 +234,7 @@ func TestSDKImportsNothingUnderRaftstore(t *testing.T) {
 	}
 
 	for dir := range imports {
-		if isUnder(dir, "clientsdk") && dir != "clientsdk/rollcalltest" || isUnder(dir, "internal/sdk") {
+		if selected(dir) {
 			follow(dir, dir)
 		}
 	}

@@ -116,14 +116,13 @@ func checkMessages(t *testing.T, name string, source []byte) []string {
 	return mistakes
 }
 
-// isProductSource reports whether users can see the messages of a file. Of the tools, they
-// get only the load generator, which is rollcall bench.
+// isProductSource reports whether users can see the messages of a file.
 func isProductSource(name string) bool {
 	if !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") || strings.Contains(name, "testdata/") {
 		return false
 	}
 	within := func(dir string) bool { return strings.HasPrefix(name, dir+"/") }
-	return within("internal/loadgen") || !slices.ContainsFunc([]string{"internal/tools", "registry/sim"}, within)
+	return !slices.ContainsFunc([]string{"internal/tools", "registry/sim"}, within)
 }
 
 func TestMessagesUseTheFieldsTerms(t *testing.T) {
