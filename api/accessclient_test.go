@@ -12,9 +12,11 @@ import (
 	"testing/synctest"
 
 	"github.com/gorilla/websocket"
+
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // guardedServer is a server that takes tokens, with its client, node and audit log.
@@ -52,7 +54,7 @@ func planToken(t registry.Token) (wire.Credential, *registry.CreateToken) {
 func (g *guardedServer) addToken(t registry.Token) wire.Credential {
 	g.t.Helper()
 	c, create := planToken(t)
-	if code := g.node.do(create).Code; code != registry.OK {
+	if code := g.node.do(create).Code; code != core.OK {
 		g.t.Fatalf("create a token: code %d", code)
 	}
 	return c

@@ -12,13 +12,15 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/goleak"
+
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/record"
 	"github.com/rollcall/rollcall/registry/watch"
-	"go.uber.org/goleak"
 )
 
 // TestMain fails when a goroutine outlives the servers that began it.
@@ -246,7 +248,7 @@ func (n *node) AwaitRevision(_ context.Context, revision uint64) error {
 	return nil
 }
 
-func (n *node) Record(kind registry.Kind, key []byte) ([]byte, bool, error) {
+func (n *node) Record(kind record.Kind, key []byte) ([]byte, bool, error) {
 	n.records.Add(1)
 	n.Mu.Lock()
 	defer n.Mu.Unlock()

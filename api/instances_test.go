@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // stage changes the leases of a node's default namespace.
@@ -26,7 +27,7 @@ func newStage(t *testing.T, keep registry.Retention) stage {
 func (s stage) apply(cmd registry.Command) registry.Result {
 	s.t.Helper()
 	result := s.node.do(cmd)
-	if result.Code != registry.OK {
+	if result.Code != core.OK {
 		s.t.Fatalf("%+v: code %d", cmd, result.Code)
 	}
 	return result

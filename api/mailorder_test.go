@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const nackFirst = `{"ids":["` + firstUUID + `"],"reason":"jammed"}`
@@ -79,7 +80,7 @@ func newServerBelowReliableMail(t *testing.T) *client {
 	n.Mu.Lock()
 	n.Replica = registry.NewReplica("n1")
 	n.Replica.Lead(1)
-	n.apply(&registry.SetRules{Level: registry.ReliableMailRules - 1}, &registry.Serve{Term: 1, ClusterID: "c1"})
+	n.apply(&registry.SetRules{Level: core.ReliableMailRules - 1}, &registry.Serve{Term: 1, ClusterID: "c1"})
 	n.Mu.Unlock()
 
 	return c

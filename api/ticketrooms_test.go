@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // In these tests the room web has the name of a service. The word "hidden" marks what belongs to instances.
@@ -161,7 +162,7 @@ func TestATicketMailsNoInstanceBelowRoomRules(t *testing.T) {
 		s.node.Mu.Lock()
 		s.node.Replica = registry.NewReplica("n1")
 		s.node.Replica.Lead(1)
-		s.node.apply(&registry.SetRules{Level: registry.RoomRules - 1}, &registry.Serve{Term: 1, ClusterID: "c1"})
+		s.node.apply(&registry.SetRules{Level: core.RoomRules - 1}, &registry.Serve{Term: 1, ClusterID: "c1"})
 		s.node.Mu.Unlock()
 		s.addKey(s.signer)
 		ticket := bearing(s.sign("ann", joining("web")))

@@ -45,7 +45,7 @@ type BackupInfo struct {
 	Leases      uint64 // number of live leases
 	Messages    uint64 // number of waiting messages and dead letters
 	Bytes       int64  // size of the backup
-	Rules       uint32 // rules level, see registry.LatestRules
+	Rules       uint32 // rules level, see core.LatestRules
 }
 
 func newBackupInfo(h format.FrameHeader) BackupInfo {

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // capture holds the changes up to one index, as the registry's Flush returned them.
@@ -26,13 +27,13 @@ type capture struct {
 
 // change is the new value of one record, or its deletion.
 type change struct {
-	kind       registry.Kind
+	kind       record.Kind
 	position   uint32 // in its capture
 	key, value []byte // a nil value deletes the record
 }
 
 // addChange adds one record; the registry's Flush calls it.
-func (c *capture) addChange(kind registry.Kind, key, value []byte) {
+func (c *capture) addChange(kind record.Kind, key, value []byte) {
 	n := len(c.records)
 	if n == cap(c.records) {
 		c.records = slices.Grow(c.records, n) // append grows a long slice by only a quarter
@@ -136,7 +137,7 @@ func (q *captureQueue) finishBatch(err error) {
 
 // findRecord looks for a record in the queue, in the newest capture first. known says
 // whether any capture has it; value is nil if that capture deletes it.
-func (q *captureQueue) findRecord(kind registry.Kind, key registry.BodyKey) (value []byte, known bool) {
+func (q *captureQueue) findRecord(kind record.Kind, key registry.BodyKey) (value []byte, known bool) {
 	q.mu.Lock()
 	list := q.list // its elements never change
 	q.mu.Unlock()

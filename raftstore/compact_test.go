@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // sendBacklog sends messages of 50 kB, each to a mailbox of its own, and returns their acks.
@@ -21,7 +22,7 @@ func sendBacklog(t testing.TB, s *Store, from, to int) (acks []registry.Command)
 	for n := from; n < to; n++ {
 		c := sendBody(n, "backlog", 50_000)
 		c.ID = fmt.Sprint("box", n)
-		if out := propose(t, s, c); out.Results[0].Code != registry.OK {
+		if out := propose(t, s, c); out.Results[0].Code != core.OK {
 			t.Fatalf("message %d: %v", n, out.Results[0].Code)
 		}
 		acks = append(acks, &registry.Ack{NS: c.NS, ID: c.ID, Messages: []registry.MessageID{c.Message}})
@@ -48,7 +49,7 @@ func TestCompactionKeepsWhatIsWrittenMeanwhile(t *testing.T) {
 	for _, backlog := range []int{1, 200} { // 200 need several transactions and rounds
 		synctest.Test(t, func(t *testing.T) {
 			s := openSingle(t, t.TempDir())
-			propose(t, s, &registry.SetRules{Level: registry.LatestRules})
+			propose(t, s, &registry.SetRules{Level: core.LatestRules})
 			epochs := fill(t, s, 10)
 			propose(t, s, send(1), send(2))
 			must(t, s.Snapshot())

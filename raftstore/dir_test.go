@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // made creates a data directory with some content and returns its path.
@@ -248,7 +249,7 @@ func TestADirectoryOfANewerVersionIsRefusedByName(t *testing.T) {
 	path := made(t)
 	f, err := readNodeFile(path)
 	must(t, err)
-	f.Format, f.Rules = nodeFormatRules, registry.LatestRules+1
+	f.Format, f.Rules = nodeFormatRules, core.LatestRules+1
 	must(t, f.write(path))
 	_, err = OpenDir(path, "n1")
 	refused(t, err, nodeName)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // The sizes from which the registry gives a flush hint.
@@ -97,7 +98,7 @@ func TestRestoreDropsCapturedParts(t *testing.T) {
 func TestMessageToLargeRoomPostponesFlushes(t *testing.T) {
 	m := newMachine(t)
 	m.flushBytes = 8 << 20
-	commands := []registry.Command{&registry.SetRules{Level: registry.PresenceRules}, &registry.Serve{Term: 1, ClusterID: "c"}}
+	commands := []registry.Command{&registry.SetRules{Level: core.PresenceRules}, &registry.Serve{Term: 1, ClusterID: "c"}}
 	for i := range largeFanout {
 		commands = append(commands, &registry.Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 60_000, Spec: registry.Spec{Service: "room"}})
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // image is state.db, the durable image of the state machine. Changes are captured under
@@ -253,16 +254,16 @@ func (k *kindWriter) find(key []byte) []byte {
 // hasAscendingKeys says whether new keys of a kind are greater than all earlier ones, or than
 // all of their mailbox. The pages of such a kind can be filled more, because records are rarely
 // inserted in their middle.
-func hasAscendingKeys(kind registry.Kind) bool {
+func hasAscendingKeys(kind record.Kind) bool {
 	switch kind {
-	case registry.KindLease, registry.KindCertificate, registry.KindEvent, registry.KindMessage, registry.KindBody:
+	case record.KindLease, record.KindEndRecord, record.KindEvent, record.KindMessage, record.KindBody:
 		return true
 	}
 	return false
 }
 
 // bucket returns the writer for a kind. It creates the bucket if necessary.
-func (w *imageWriter) bucket(kind registry.Kind) (*kindWriter, error) {
+func (w *imageWriter) bucket(kind record.Kind) (*kindWriter, error) {
 	if w.buckets[kind] == nil {
 		b, err := w.tx.CreateBucketIfNotExists([]byte(format.KindBucket(kind)))
 		if err != nil {
@@ -353,7 +354,7 @@ func loadRenewals(tx *bolt.Tx, r *registry.Replica) error {
 // or the reason of a nack. ok is false if the record does not exist any more. The
 // caller must not change the value. The error is ErrClosed, or an error of the disk,
 // after which this node stops.
-func (s *Store) Record(kind registry.Kind, key []byte) (value []byte, ok bool, err error) {
+func (s *Store) Record(kind record.Kind, key []byte) (value []byte, ok bool, err error) {
 	if len(key) != len(registry.BodyKey{}) {
 		return nil, false, nil
 	}
@@ -364,7 +365,7 @@ func (s *Store) Record(kind registry.Kind, key []byte) (value []byte, ok bool, e
 // readRecord looks for a record in the replica, then in the queue, then in the file.
 // Records move in the same order, so that none is missed on its way. It returns nil if
 // there is no such record.
-func (m *machine) readRecord(kind registry.Kind, key registry.BodyKey) (value []byte, err error) {
+func (m *machine) readRecord(kind record.Kind, key registry.BodyKey) (value []byte, err error) {
 	known := false
 	m.view(func(r *registry.Replica, _ time.Duration) { value, known = r.Record(kind, key[:]) })
 	if !known {
@@ -377,7 +378,7 @@ func (m *machine) readRecord(kind registry.Kind, key registry.BodyKey) (value []
 }
 
 // readRecord reads one record from the file.
-func (m *image) readRecord(kind registry.Kind, key []byte) (value []byte, err error) {
+func (m *image) readRecord(kind record.Kind, key []byte) (value []byte, err error) {
 	tx, err := m.beginRead()
 	if err != nil {
 		return nil, err
@@ -407,7 +408,7 @@ func (m *image) beginRead() (*bolt.Tx, error) {
 }
 
 // readRecordTx returns a copy of a record, nil if there is none.
-func readRecordTx(tx *bolt.Tx, kind registry.Kind, key []byte) ([]byte, error) {
+func readRecordTx(tx *bolt.Tx, kind record.Kind, key []byte) ([]byte, error) {
 	b := tx.Bucket([]byte(format.KindBucket(kind)))
 	if b == nil {
 		return nil, nil

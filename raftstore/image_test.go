@@ -22,6 +22,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // TestImageWriterAgainstAMap: after any sequence of writes and deletions, the file has
@@ -34,7 +35,7 @@ func TestImageWriterAgainstAMap(t *testing.T) {
 		for index := range rapid.IntRange(1, 8).Draw(rt, "commits") {
 			c := &capture{index: uint64(index + 1)}
 			for range rapid.IntRange(0, 60).Draw(rt, "changes") {
-				kind := rapid.SampledFrom([]registry.Kind{registry.KindLease, registry.KindEvent, registry.KindMailbox}).Draw(rt, "kind")
+				kind := rapid.SampledFrom([]record.Kind{record.KindLease, record.KindEvent, record.KindMailbox}).Draw(rt, "kind")
 				key := revision(rapid.Uint64Range(1, 40).Draw(rt, "key"))
 				name := format.KindBucket(kind) + string(key)
 				if rapid.Bool().Draw(rt, "gone") {
@@ -95,7 +96,7 @@ func TestCapturesTogetherAreCapturesInOrder(t *testing.T) {
 			if rnd.IntN(3) > 0 {
 				value = []byte(fmt.Sprint("value-", rnd.IntN(1000)))
 			}
-			c.addChange([]registry.Kind{registry.KindLease, registry.KindEvent}[rnd.IntN(2)], key, value)
+			c.addChange([]record.Kind{record.KindLease, record.KindEvent}[rnd.IntN(2)], key, value)
 		}
 		batch = append(batch, c)
 	}
@@ -118,7 +119,7 @@ func recordsOf(t *testing.T, m *image) (text string) {
 	tx, err := m.beginRead()
 	must(t, err)
 	defer tx.Rollback()
-	for _, kind := range []registry.Kind{registry.KindLease, registry.KindEvent} {
+	for _, kind := range []record.Kind{record.KindLease, record.KindEvent} {
 		must(t, tx.Bucket([]byte(format.KindBucket(kind))).ForEach(func(k, v []byte) error {
 			text += fmt.Sprintf("%d %s %x\n", kind, k, v)
 			return nil
@@ -136,7 +137,7 @@ func TestMessagesFillTheirPages(t *testing.T) {
 		c := &capture{index: flush + 1}
 		for i := range uint64(each * mailboxes) {
 			key := append(revision(i%mailboxes), revision(flush*each+i/mailboxes)...)
-			c.addChange(registry.KindBody, key, make([]byte, size))
+			c.addChange(record.KindBody, key, make([]byte, size))
 		}
 		must(t, m.writeBatch([]*capture{c}))
 	}
@@ -163,8 +164,8 @@ func BenchmarkFlushBurials(b *testing.B) {
 			c := new(capture)
 			for range each {
 				born++
-				c.addChange(registry.KindLease, revision(born), make([]byte, 150))
-				c.addChange(registry.KindEvent, revision(born), make([]byte, 130))
+				c.addChange(record.KindLease, revision(born), make([]byte, 150))
+				c.addChange(record.KindEvent, revision(born), make([]byte, 130))
 			}
 			commit(c)
 		}
@@ -181,9 +182,9 @@ func BenchmarkFlushBurials(b *testing.B) {
 		c := new(capture)
 		for range each {
 			gone++
-			c.addChange(registry.KindLease, revision(gone), nil)
-			c.addChange(registry.KindEvent, revision(1<<40+gone), make([]byte, 130))
-			c.addChange(registry.KindCertificate, revision(1<<40+gone), make([]byte, 120))
+			c.addChange(record.KindLease, revision(gone), nil)
+			c.addChange(record.KindEvent, revision(1<<40+gone), make([]byte, 130))
+			c.addChange(record.KindEndRecord, revision(1<<40+gone), make([]byte, 120))
 		}
 		commit(c)
 	}
@@ -214,7 +215,7 @@ func ack(n int) *registry.Ack {
 func bodyOf(m *machine, n int) (string, error) {
 	var message registry.Message
 	m.view(func(r *registry.Replica, _ time.Duration) { message, _ = r.Message("default", "m", messageID(n)) })
-	record, err := m.readRecord(registry.KindBody, message.Key)
+	record, err := m.readRecord(record.KindBody, message.Key)
 	if err != nil || record == nil {
 		return "", err
 	}
@@ -293,7 +294,7 @@ func TestDamagedRecordIsFatal(t *testing.T) {
 	m.apply(t, 1, send(1))
 	must(t, m.flush())
 	must(t, m.image.db.Update(func(tx *bolt.Tx) error {
-		b := tx.Bucket([]byte(format.KindBucket(registry.KindBody)))
+		b := tx.Bucket([]byte(format.KindBucket(record.KindBody)))
 		key, stored := b.Cursor().First()
 		stored = bytes.Clone(stored)
 		stored[0] ^= 1
@@ -405,7 +406,7 @@ func readAll(t *testing.T, m *machine, resets *int, done <-chan struct{}) {
 			page, listedBy, resetsBefore = r.Messages("default", "m", 0, 100, 0), r, *resets
 		})
 		for _, message := range page.Messages {
-			record, err := m.readRecord(registry.KindBody, message.Key)
+			record, err := m.readRecord(record.KindBody, message.Key)
 			if err != nil {
 				t.Error(err)
 			}
@@ -433,17 +434,17 @@ func TestRecordOfAStore(t *testing.T) {
 		key := propose(t, s, send(1)).Results[0].Mail.Message.Key
 		must(t, s.Close())
 		s = openSingle(t, path)
-		record, ok, err := s.Record(registry.KindBody, key[:])
-		if b, _ := registry.DecodeBody(record); !ok || err != nil || string(b.Data) != "body of 1" {
-			t.Errorf("after a restart: %q, %v, %v", record, ok, err)
+		rec, ok, err := s.Record(record.KindBody, key[:])
+		if b, _ := registry.DecodeBody(rec); !ok || err != nil || string(b.Data) != "body of 1" {
+			t.Errorf("after a restart: %q, %v, %v", rec, ok, err)
 		}
 		for _, none := range [][]byte{nil, make([]byte, 16)} {
-			if record, ok, err := s.Record(registry.KindReason, none); record != nil || ok || err != nil {
+			if record, ok, err := s.Record(record.KindReason, none); record != nil || ok || err != nil {
 				t.Errorf("of nothing: %q, %v, %v", record, ok, err)
 			}
 		}
 		must(t, s.Close())
-		if _, _, err := s.Record(registry.KindBody, key[:]); !errors.Is(err, ErrClosed) {
+		if _, _, err := s.Record(record.KindBody, key[:]); !errors.Is(err, ErrClosed) {
 			t.Errorf("of a closed store: %v", err)
 		}
 	})

@@ -12,9 +12,11 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const childEnv = "RAFTSTORE_TEST_CHILD"
@@ -51,7 +53,7 @@ func writeForEver(path string) error {
 	if err := s.AwaitIndex(context.Background(), s.raft.LastIndex()); err != nil { // before that, no snapshot can be taken
 		return err
 	}
-	if _, err := s.Propose(entry(&registry.SetRules{Level: registry.LatestRules})).Wait(); err != nil { // for the journal
+	if _, err := s.Propose(entry(&registry.SetRules{Level: core.LatestRules})).Wait(); err != nil { // for the journal
 		return err
 	}
 	go snapshotForEver(s)

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func hasJournal(path string) bool {
@@ -86,7 +87,7 @@ func TestRunningNodeReplacesADeletedJournal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path, crashed := t.TempDir(), t.TempDir()
 		s := openSingle(t, path)
-		propose(t, s, &registry.SetRules{Level: registry.LatestRules})
+		propose(t, s, &registry.SetRules{Level: core.LatestRules})
 		fill(t, s, 3)
 		must(t, os.Remove(filepath.Join(path, journalName)))
 		time.Sleep(2 * s.cfg.idlePeriod(spaceCheckEvery))
@@ -141,7 +142,7 @@ func TestCleanStopRemovesTheJournal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := t.TempDir()
 		s := openSingle(t, path)
-		propose(t, s, &registry.SetRules{Level: registry.LatestRules})
+		propose(t, s, &registry.SetRules{Level: core.LatestRules})
 		fill(t, s, 3)
 		had := hasJournal(path)
 		must(t, s.Close())

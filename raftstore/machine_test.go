@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // newMachine returns a state machine with a new image, without Raft.
@@ -86,7 +87,7 @@ func TestRestoredReplicaIsProtected(t *testing.T) {
 	out := m.replica.Apply(registry.Position{Index: 2, Term: 1}, &registry.Entry{
 		Proposer: "n1", Commands: []registry.Command{&registry.Serve{Term: 1, ClusterID: "c"}},
 	}, m.monotonicNow())
-	if out.Results[0].Code != registry.OK {
+	if out.Results[0].Code != core.OK {
 		t.Fatalf("serve: %+v", out.Results[0])
 	}
 	for mono, end := m.monotonicNow(), m.monotonicNow()+time.Hour; mono < end; mono += registry.TickEvery {

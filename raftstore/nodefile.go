@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // The formats of node.json. The format applies to the whole data directory: a program
@@ -28,7 +29,7 @@ type nodeFile struct {
 	Incarnation string  `json:"incarnation"`
 	ClusterID   string  `json:"cluster_id"`
 	Promise     Promise `json:"promise"`
-	// Rules is the rules level of the state, see registry.LatestRules.
+	// Rules is the rules level of the state, see core.LatestRules.
 	Rules uint32 `json:"rules,omitempty"`
 	// Recovering is the former cluster id of the node while a recovery makes it the only
 	// voter of a new cluster. The other files may still belong to the former cluster.
@@ -63,7 +64,7 @@ func decodeNodeFile(b []byte) (nodeFile, error) {
 	if err := json.Unmarshal(b, &f); err != nil {
 		return f, err
 	}
-	if (f.Format > nodeFormatRules || f.Rules > registry.LatestRules) && hasOwnChecksum(b) {
+	if (f.Format > nodeFormatRules || f.Rules > core.LatestRules) && hasOwnChecksum(b) {
 		return f, fmt.Errorf("format %d, rules level %d: %w", f.Format, f.Rules, registry.ErrNewerRules)
 	}
 	if !bytes.Equal(b, f.encode()) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // A revocation outlives the restore of a backup that has the token, and of one from before
@@ -15,7 +16,7 @@ func TestARevocationOutlivesRestores(t *testing.T) {
 	s := openSingle(t, path)
 	fill(t, s, 2)
 	levelZero, _ := backupOf(t, s)
-	propose(t, s, &registry.SetRules{Level: registry.TokenRules})
+	propose(t, s, &registry.SetRules{Level: core.TokenRules})
 	propose(t, s, &registry.CreateToken{Token: registry.Token{ID: "leaked"}})
 	withToken, _ := backupOf(t, s)
 	propose(t, s, &registry.RevokeToken{ID: "leaked"})

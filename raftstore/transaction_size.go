@@ -3,7 +3,7 @@ package raftstore
 import (
 	"hash/maphash"
 
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // A transaction of state.db holds every page that it changes on the heap, decoded and in its new version.
@@ -52,9 +52,9 @@ func (p *places) add(c *capture) {
 	for _, r := range c.records {
 		key := r.key
 		switch r.kind {
-		case registry.KindMailbox:
+		case record.KindMailbox:
 			continue
-		case registry.KindMessage, registry.KindBody:
+		case record.KindMessage, record.KindBody:
 			key = key[:mailboxNumberBytes]
 		}
 		p.hashes[maphash.Bytes(p.seed, key)+uint64(r.kind)] = struct{}{}

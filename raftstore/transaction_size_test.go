@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 func TestTransactionEndsAtItsLimitOfPlaces(t *testing.T) {
@@ -13,7 +14,7 @@ func TestTransactionEndsAtItsLimitOfPlaces(t *testing.T) {
 		offset++
 		for i := range byte(10) {
 			key := registry.BodyKey{7: first + i, 15: offset}
-			c.addChange(registry.KindMessage, key[:], nil)
+			c.addChange(record.KindMessage, key[:], nil)
 		}
 		return c
 	}

@@ -26,6 +26,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // busy creates a directory with a log that has branch pages and overflow pages, and an
@@ -57,10 +58,10 @@ func busy(t testing.TB) string {
 func someCapture(index, round uint64) *capture {
 	c := &capture{index: index, renewals: bytes.Repeat([]byte{byte(round)}, 3000)}
 	for i := range uint64(300) {
-		kind := registry.Kind(1 + i%2)
+		kind := record.Kind(1 + i%2)
 		c.addChange(kind, format.IndexKey(i*(round+1)), fmt.Appendf(nil, "value %d of round %d", i, round))
 	}
-	c.addChange(registry.KindMeta, format.IndexKey(4), nil)
+	c.addChange(record.KindMeta, format.IndexKey(4), nil)
 	return c
 }
 

@@ -1,7 +1,7 @@
 package registry
 
 import (
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 )
 
@@ -49,9 +49,9 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	out.Revision = s.core.Revision
 	out.Events, s.entry.events = s.entry.events, nil
 	out.Holds, s.entry.begun = s.entry.begun, 0
-	out.Mail = asIdentities(s.mail.TakeNotified())
+	out.Mail = s.mail.TakeNotified()
 	changed, acquired := s.locks.TakeChanges()
-	out.Locks, out.Acquired = asLockIdentities(changed), asLockIdentities(acquired)
+	out.Locks, out.Acquired = changed, acquired
 	out.Flush = out.flushHint()
 	return out
 }
@@ -78,7 +78,7 @@ func (s *State) clockAdvance(at Position, e *Entry) uint64 {
 }
 
 // unchangedResult returns the result of a command that changed nothing.
-func (s *State) unchangedResult(code Code) Result {
+func (s *State) unchangedResult(code core.Code) Result {
 	return Result{Code: code, Revision: s.core.Revision}
 }
 
@@ -104,16 +104,16 @@ func (s *State) emitEvent(kind EventType, before, l *Lease, c *Certificate) {
 // the epoch ended, or nothing is known about it.
 func (s *State) deadEpochResult(ns, id string, epoch uint64) Result {
 	if slot, ok := s.leases.FindID(ns, id); ok && s.leases.At(slot).Epoch > epoch {
-		r := s.unchangedResult(Superseded)
+		r := s.unchangedResult(core.Superseded)
 		r.CurrentEpoch = s.leases.At(slot).Epoch
 		return r
 	}
 	if c := s.certificates.ofEpoch(ns, id, epoch); c != nil {
-		r := s.unchangedResult(Ended)
+		r := s.unchangedResult(core.Ended)
 		r.Certificate = &c.Certificate
 		return r
 	}
-	return s.unchangedResult(NotFound)
+	return s.unchangedResult(core.NotFound)
 }
 
 // Reuse gives the memory of an outcome's results to later entries. The caller must

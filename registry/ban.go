@@ -3,8 +3,9 @@ package registry
 import (
 	"iter"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/bans"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Ban refuses the tickets that were issued up to IssuedBefore, and all tickets before Until.
@@ -29,7 +30,7 @@ type PutBan struct {
 	By   string // id of a token, or ""
 }
 
-func (*PutBan) rules() uint32  { return BanRules }
+func (*PutBan) rules() uint32  { return core.BanRules }
 func (*PutBan) effect() effect { return changesRecords }
 
 func (c *PutBan) size() int {
@@ -49,21 +50,21 @@ func (c *PutBan) apply(s *State) Result {
 	before := b
 	switch {
 	case s.entry.ownerSteps > ownerSteps:
-		return s.unchangedResult(Busy)
+		return s.unchangedResult(core.Busy)
 	case c.Lift && !found:
-		return s.unchangedResult(NotFound)
+		return s.unchangedResult(core.NotFound)
 	case c.Lift:
 		b.Until, b.Reason = 0, ""
 		s.bans.Put(b)
-		return s.unchangedResult(OK)
+		return s.unchangedResult(core.OK)
 	case c.Ban.Until != 0 || b.Until <= c.Ban.IssuedBefore:
 		b.Until, b.Reason = c.Ban.Until, c.Ban.Reason
 	}
 	if b.IssuedBefore = max(b.IssuedBefore, c.Ban.IssuedBefore); !s.bans.Put(b) {
-		return s.unchangedResult(OverQuota)
+		return s.unchangedResult(core.OverQuota)
 	}
 	if b == before { // a retry spares the leases of newer tickets
-		return s.unchangedResult(OK)
+		return s.unchangedResult(core.OK)
 	}
 	for _, slot := range s.leasesOf(s.owners.Find(b.NS, b.Owner)) {
 		// The children of a device follow it.
@@ -71,7 +72,7 @@ func (c *PutBan) apply(s *State) Result {
 			s.endByCommand(slot, ending{cause: CauseEvicted, evictedBy: c.By}, EventEvicted)
 		}
 	}
-	return s.unchangedResult(OK)
+	return s.unchangedResult(core.OK)
 }
 
 // Ban returns the ban with a key.

@@ -6,6 +6,9 @@ import (
 	"runtime"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // populate grants n leases of typical size and returns their epochs in random
@@ -65,7 +68,7 @@ func load(b testing.TB, n int) *loaded {
 	return l
 }
 
-func (l *loaded) flush() { l.Flush(func(Kind, []byte, []byte) {}) }
+func (l *loaded) flush() { l.Flush(func(record.Kind, []byte, []byte) {}) }
 
 // apply applies commands as the next entry.
 func (l *loaded) apply(commands ...Command) Outcome {
@@ -96,7 +99,7 @@ func TestLeasesAreSmall(t *testing.T) {
 	r.Apply(Position{1, 1}, &Entry{Commands: []Command{&Serve{Term: 1, Retention: Retention{EventMax: 1}}}}, 0)
 	before := heap()
 	populate(t, r, n, 10_000)
-	r.Flush(func(Kind, []byte, []byte) {})
+	r.Flush(func(record.Kind, []byte, []byte) {})
 	each := (heap() - before) / n
 	t.Logf("%d bytes a lease", each)
 	if each > 300 {
@@ -111,7 +114,7 @@ func TestEventsAreSmall(t *testing.T) {
 	const n = 20_000
 	r := NewReplica("n1")
 	populate(t, r, n, 10_000)
-	r.Flush(func(Kind, []byte, []byte) {})
+	r.Flush(func(record.Kind, []byte, []byte) {})
 	before := heap()
 	for _, state := range []LeaseState{Draining, Alive} {
 		var e Entry
@@ -119,7 +122,7 @@ func TestEventsAreSmall(t *testing.T) {
 			e.Commands = append(e.Commands, &Patch{NS: "default", ID: typicalGrant(i, 1).ID, Epoch: uint64(i) + 1, State: &state})
 		}
 		r.Apply(Position{Index: r.Index() + 1, Term: 1}, &e, 0)
-		r.Flush(func(Kind, []byte, []byte) {})
+		r.Flush(func(record.Kind, []byte, []byte) {})
 	}
 	each := (heap() - before) / (2 * n)
 	t.Logf("%d bytes an event", each)
@@ -148,7 +151,7 @@ func BenchmarkApplyBeats(b *testing.B) {
 				for b.Loop() {
 					beats = l.beats(beats[:0], batch)
 					out := l.apply(&Renew{Beats: beats})
-					if c := out.Results[0].Beats[0].Code; c != OK && c != Duplicate {
+					if c := out.Results[0].Beats[0].Code; c != core.OK && c != core.Duplicate {
 						b.Fatalf("code %d", c)
 					}
 				}
@@ -314,7 +317,7 @@ func BenchmarkFlush(b *testing.B) {
 		l.flush()
 		l.apply(grants...)
 		b.StartTimer()
-		l.Flush(func(_ Kind, key, value []byte) { written += len(key) + len(value) })
+		l.Flush(func(_ record.Kind, key, value []byte) { written += len(key) + len(value) })
 	}
 	b.ReportMetric(float64(written)/float64(b.N)/1000, "B/grant")
 	reportPerItem(b, 1000, "grant")
@@ -356,14 +359,14 @@ func BenchmarkLoad(b *testing.B) {
 	const n = 200_000
 	r := NewReplica("n1")
 	populate(b, r, n, 10_000)
-	type record struct {
-		kind       Kind
+	type stored struct {
+		kind       record.Kind
 		key, value []byte
 	}
-	var image []record
+	var image []stored
 	bytes := 0
-	r.Flush(func(kind Kind, key, value []byte) {
-		image = append(image, record{kind, key, value})
+	r.Flush(func(kind record.Kind, key, value []byte) {
+		image = append(image, stored{kind, key, value})
 		bytes += len(key) + len(value)
 	})
 	b.ReportAllocs()

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 )
 
@@ -155,7 +156,7 @@ func (s *State) EarlierEnds(ns, id string, before uint64, limit int) (events []E
 	}
 	for i := range k.lists {
 		full := len(events) + limit
-		for c := k.lists[i].newest[Identity{ns, id}]; c != nil && len(events) < full; c = k.before(c) {
+		for c := k.lists[i].newest[core.Identity{NS: ns, ID: id}]; c != nil && len(events) < full; c = k.before(c) {
 			if c.Revision <= newest {
 				events = append(events, c.event())
 			}

@@ -3,6 +3,7 @@ package registry
 import (
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/locks"
 )
@@ -58,7 +59,7 @@ func (q *Selection) newSieve(rules uint32) *Sieve {
 	}
 	sv.requireIfSet(leases.ByOwner, q.Owner)
 	sv.requireIfSet(leases.ByParent, q.Parent)
-	if rules >= PresenceRules { // else an end record has no tags, but may lead to a lease that has
+	if rules >= core.PresenceRules { // else an end record has no tags, but may lead to a lease that has
 		for _, tag := range q.Tags {
 			sv.require(leases.ByTag, tag)
 		}
@@ -272,10 +273,10 @@ func (s *State) ChildCount(l *Lease) int {
 
 // ScanLockNames appends the next locks after one, by namespace and name, to found. It appends none
 // after the last lock.
-func (s *State) ScanLockNames(after Identity, found []Identity) []Identity {
+func (s *State) ScanLockNames(after core.Identity, found []core.Identity) []core.Identity {
 	left := browseStep
 	s.locks.Ascend(after.NS, after.ID, func(l *locks.Lock) bool {
-		if name := Identity(l.Identity); name != after {
+		if name := l.Identity; name != after {
 			found, left = append(found, name), left-1
 		}
 		return left > 0

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/internal/leases"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // The limits of certificates until a Serve sets others.
@@ -70,7 +70,7 @@ type endBlock struct {
 
 // keyed is an Idempotency-Key with the id for which it was used.
 type keyed struct {
-	Identity
+	core.Identity
 	key string
 }
 
@@ -87,7 +87,7 @@ type certificates struct {
 	removed int // certificates forgotten since the load
 	byEpoch map[uint64]*certificate
 	byKey   map[keyed]*certificate
-	pinned  map[Identity]*certificateList // the list that has the pinned record of an id
+	pinned  map[core.Identity]*certificateList // the list that has the pinned record of an id
 	loading []*certificate
 
 	pinnedBytes int // the textSize of the pinned records
@@ -100,24 +100,24 @@ type certificateList struct {
 	count        int          // without the pinned ones
 	detailBytes  int          // likewise
 	textBytes    int          // likewise, by textSize
-	newest       map[Identity]*certificate
+	newest       map[core.Identity]*certificate
 	shares       endShares
 }
 
 func newCertificates(shared *core.State, f *families, unflushed *image, isDeclared func(ns, id string) bool) *certificates {
 	k := &certificates{
 		core: shared, families: f, image: unflushed, isDeclared: isDeclared,
-		byEpoch: make(map[uint64]*certificate), byKey: make(map[keyed]*certificate), pinned: make(map[Identity]*certificateList),
+		byEpoch: make(map[uint64]*certificate), byKey: make(map[keyed]*certificate), pinned: make(map[core.Identity]*certificateList),
 	}
 	for i := range k.lists {
-		k.lists[i].newest = make(map[Identity]*certificate)
+		k.lists[i].newest = make(map[core.Identity]*certificate)
 		k.lists[i].shares.namespaces = make(map[string]*endShare)
 	}
 	return k
 }
 
-func (c *certificate) identity() Identity { return Identity{c.NS, c.ID} }
-func (c *certificate) keyed() keyed       { return keyed{c.identity(), c.key} }
+func (c *certificate) identity() core.Identity { return core.Identity{NS: c.NS, ID: c.ID} }
+func (c *certificate) keyed() keyed            { return keyed{c.identity(), c.key} }
 
 // textSize returns the length of the strings that a record shares with no other. It is part of the rules.
 func (c *certificate) textSize() int { return len(c.ID) + len(c.key) + len(c.details) + len(c.Reason) }
@@ -178,7 +178,7 @@ func (k *certificates) ofEpoch(ns, id string, epoch uint64) *certificate {
 // newest returns the newest certificate of an id, or nil.
 func (k *certificates) newest(ns, id string) (newest *certificate) {
 	for i := range k.lists {
-		if c := k.lists[i].newest[Identity{ns, id}]; c != nil && (newest == nil || c.Revision > newest.Revision) {
+		if c := k.lists[i].newest[core.Identity{NS: ns, ID: id}]; c != nil && (newest == nil || c.Revision > newest.Revision) {
 			newest = c
 		}
 	}
@@ -293,7 +293,7 @@ func (k *certificates) forgetOld(keep *Retention) {
 				if !list.overLimit(keep) {
 					break
 				}
-				if k.core.Rules >= endShareRules {
+				if k.core.Rules >= core.EndShareRules {
 					old = list.shares.victim()
 				}
 			}
@@ -314,7 +314,7 @@ func (k *certificates) forgetOld(keep *Retention) {
 // It pins c instead if that is the newest end of a declared id.
 func (k *certificates) forgetWithEarlier(list *certificateList, c *certificate) bool {
 	for old := c; old != nil; old = k.before(old) {
-		if k.core.Rules >= orphanRules && k.families.hasChildren(old.Epoch) {
+		if k.core.Rules >= core.OrphanRules && k.families.hasChildren(old.Epoch) {
 			return false
 		}
 	}
@@ -349,7 +349,7 @@ func (k *certificates) forget(list *certificateList, c *certificate) {
 	k.remove(list, c)
 	k.core.Sum -= c.digest()
 	if c.stored {
-		k.image.recordLost(record.KindCertificate, c.Revision)
+		k.image.recordLost(record.KindEndRecord, c.Revision)
 	}
 	c.dirty, c.stored = false, false
 }
@@ -363,9 +363,9 @@ func (k *certificates) load(revision uint64, r *reader) error {
 	switch revision {
 	case c.Revision:
 	case c.Epoch:
-		return fmt.Errorf("end record of epoch %d has the key format of an older, unsupported build: %w", c.Epoch, ErrInconsistent)
+		return fmt.Errorf("end record of epoch %d has the key format of an older, unsupported build: %w", c.Epoch, record.ErrInconsistent)
 	default:
-		return fmt.Errorf("end record of epoch %d: %w", c.Epoch, ErrInconsistent)
+		return fmt.Errorf("end record of epoch %d: %w", c.Epoch, record.ErrInconsistent)
 	}
 	k.loading = append(k.loading, c)
 	return nil
@@ -378,7 +378,7 @@ func (k *certificates) loaded(live *leases.Table) error {
 	for i, c := range list {
 		_, alive := live.FindEpoch(c.Epoch)
 		if alive || c.Revision > k.core.Revision || c.ended > k.core.ClusterMS || i > 0 && list[i-1].Revision == c.Revision {
-			return fmt.Errorf("end record of epoch %d: %w", c.Epoch, ErrInconsistent)
+			return fmt.Errorf("end record of epoch %d: %w", c.Epoch, record.ErrInconsistent)
 		}
 		k.insert(c)
 	}

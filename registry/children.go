@@ -6,7 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/ordered"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // cascadeStep is how many children one entry ends, holds or releases after their parents.

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/internal/leases"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Versions of the encodings that are logged or sent to other nodes. A decoder refuses
@@ -32,7 +32,7 @@ func DecodeEntry(data []byte) (Entry, error) { return decodeEntry(newReader(data
 
 func decodeEntry(r reader) (Entry, error) {
 	if r.Byte() != entryVersion {
-		return Entry{}, fmt.Errorf("decode entry: version: %w", ErrMalformed)
+		return Entry{}, fmt.Errorf("decode entry: version: %w", record.ErrMalformed)
 	}
 	e := Entry{Wall: r.Varint(), Advance: r.Uvarint32(), Proposer: r.Text()}
 	e.Commands = r.commands()
@@ -60,7 +60,7 @@ func AppendCommands(dst []byte, commands []Command) []byte {
 func DecodeCommands(data []byte) ([]Command, error) {
 	r := newReader(data)
 	if r.Byte() != entryVersion {
-		return nil, fmt.Errorf("decode commands: version: %w", ErrMalformed)
+		return nil, fmt.Errorf("decode commands: version: %w", record.ErrMalformed)
 	}
 	commands := r.commands()
 	if err := r.err(); err != nil {
@@ -68,10 +68,6 @@ func DecodeCommands(data []byte) ([]Command, error) {
 	}
 	return commands, nil
 }
-
-// ErrMalformed is returned when bytes are not an encoding of this package, or
-// one of a version that it does not know.
-var ErrMalformed = record.ErrMalformed
 
 // reader decodes commands, results and the records of leases. What it allocates is bounded by the
 // length of its data, and by maxRenewed.

@@ -8,6 +8,9 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 func TestEntryRoundTrip(t *testing.T) {
@@ -66,7 +69,7 @@ func TestResultsRoundTrip(t *testing.T) {
 func drawResult(t *rapid.T) Result {
 	number := rapid.Uint64()
 	r := Result{
-		Code: Code(rapid.Byte().Draw(t, "code")), Revision: number.Draw(t, "revision"), Created: rapid.Bool().Draw(t, "created"),
+		Code: core.Code(rapid.Byte().Draw(t, "code")), Revision: number.Draw(t, "revision"), Created: rapid.Bool().Draw(t, "created"),
 		ReplacedEpoch: number.Draw(t, "replaced"), CurrentEpoch: number.Draw(t, "epoch"), CurrentSeq: number.Draw(t, "seq"),
 		RemainingMS: rapid.Int64().Draw(t, "remaining"), Buried: rapid.IntRange(0, 1<<31).Draw(t, "buried"),
 	}
@@ -113,7 +116,7 @@ func TestDecodeRefuses(t *testing.T) {
 		"an unknown flag":   {entryVersion, 0, 0, 0, 1, 0, 0, 0, 5, byte(kindPatch), 0, 0, 0, 0x80},
 		"a command too big": {entryVersion, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, byte(kindCheck)},
 	} {
-		if _, err := DecodeEntry(data); !errors.Is(err, ErrMalformed) {
+		if _, err := DecodeEntry(data); !errors.Is(err, record.ErrMalformed) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -126,7 +129,7 @@ func FuzzDecodeEntry(f *testing.F) {
 		newSend(1), &Nack{NS: "ns", ID: "m", Messages: messageIDs(1)}, &Ack{NS: "ns", ID: "m", UpTo: 1}, &Requeue{"ns", "m", messageID(1)},
 		&Leave{NS: "a", ID: "x", Epoch: 1}, &Evict{NS: "a", ID: "x"}, &Expire{Term: 1, Burials: []Burial{{1, 1, 1, 1}}}, &Serve{Term: 1, ClusterID: "c"}, &Check{},
 		&Hold{Term: 1, NS: "a", Service: "web", Reason: "1 of 1", MaxMS: 1, RestMS: 1, Burials: []Burial{{1, 1, 1, 1}}}, &Release{"a", "web"},
-		&SetRules{Level: TokenRules}, createToken("t", AdminRole), revokeFirst(1), &SetQuotas{Quotas{1, 1}}, &Evict{NS: "a", ID: "x", By: "t"},
+		&SetRules{Level: core.TokenRules}, createToken("t", AdminRole), revokeFirst(1), &SetQuotas{Quotas{1, 1}}, &Evict{NS: "a", ID: "x", By: "t"},
 	}}).Append(nil))
 	f.Add((&Entry{Commands: failingCommands()}).Append(nil))
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -153,7 +156,7 @@ func FuzzDecodeEntry(f *testing.F) {
 }
 
 func FuzzDecodeResults(f *testing.F) {
-	f.Add(AppendResults(nil, []Result{{Code: Ended, Lease: &Lease{ID: "x"}, Certificate: &Certificate{ID: "x"}, Beats: make([]BeatResult, 2)}}))
+	f.Add(AppendResults(nil, []Result{{Code: core.Ended, Lease: &Lease{ID: "x"}, Certificate: &Certificate{ID: "x"}, Beats: make([]BeatResult, 2)}}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		results, err := DecodeResults(data)
 		if err != nil {
@@ -204,17 +207,17 @@ func FuzzLoad(f *testing.F) {
 	s.apply(Position{1, 1}, &Entry{Proposer: "n1", Commands: []Command{&Serve{Term: 1, Retention: Retention{EventMax: 1}}, &Grant{NS: "a", ID: "x", TTL: 500, Key: "k"}, &Evict{NS: "a", ID: "x"}, typicalGrant(1, 500)}})
 	s.apply(Position{2, 1}, &Entry{Commands: []Command{&Renew{Beats: Beats{}.Append(3, 2)}}})
 	var args [][]byte
-	s.Flush(func(_ Kind, key, value []byte) { args = append(args, key, value) })
+	s.Flush(func(_ record.Kind, key, value []byte) { args = append(args, key, value) })
 	f.Add(args[9], args[6], args[7], args[0], args[1], args[2], args[3], args[4], args[5], s.Renewals())
-	if r := NewReplica("n1"); r.Load(KindLease, args[0], args[1]) != nil || r.Load(KindEvent, args[4], args[5]) != nil ||
-		r.Load(KindMeta, args[8], args[9]) != nil || r.Loaded() != nil {
+	if r := NewReplica("n1"); r.Load(record.KindLease, args[0], args[1]) != nil || r.Load(record.KindEvent, args[4], args[5]) != nil ||
+		r.Load(record.KindMeta, args[8], args[9]) != nil || r.Loaded() != nil {
 		f.Fatal("the seed does not load")
 	}
 	f.Fuzz(func(t *testing.T, meta, name, service, epoch, lease, ended, certificate, revision, event, renewals []byte) {
 		r := NewReplica("n1")
 		errs := []error{
-			r.Load(KindLease, epoch, lease), r.Load(KindMeta, []byte(metaKey), meta), r.Load(KindMeta, name, service),
-			r.Load(KindCertificate, ended, certificate), r.Load(KindEvent, revision, event), r.LoadRenewals(renewals),
+			r.Load(record.KindLease, epoch, lease), r.Load(record.KindMeta, []byte(metaKey), meta), r.Load(record.KindMeta, name, service),
+			r.Load(record.KindEndRecord, ended, certificate), r.Load(record.KindEvent, revision, event), r.LoadRenewals(renewals),
 		}
 		if errors.Join(errs...) != nil || r.Loaded() != nil {
 			return
@@ -231,7 +234,7 @@ func TestBeatResultsInRuns(t *testing.T) {
 	kinds := []BeatResult{
 		{TTL: 10_000, RemainingMS: 10_000},
 		{TTL: 10_000, RemainingMS: 10_000, Pending: 1},
-		{Code: Superseded, Current: 7},
+		{Code: core.Superseded, Current: 7},
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		var results []Result
@@ -260,7 +263,7 @@ func TestFewBytesForManyBeats(t *testing.T) {
 	}
 	half := make([]BeatResult, maxRenewed/2+1)
 	two := AppendResults(nil, []Result{{Beats: half}, {Beats: half}})
-	if _, err := DecodeResults(two); !errors.Is(err, ErrMalformed) {
+	if _, err := DecodeResults(two); !errors.Is(err, record.ErrMalformed) {
 		t.Errorf("%d beats in %d bytes: %v", 2*len(half), len(two), err)
 	}
 }
@@ -272,7 +275,7 @@ func TestRunsMustFit(t *testing.T) {
 	for _, length := range []byte{0, 2} {
 		bad := slices.Clone(one)
 		bad[run] = length
-		if _, err := DecodeResults(bad); !errors.Is(err, ErrMalformed) {
+		if _, err := DecodeResults(bad); !errors.Is(err, record.ErrMalformed) {
 			t.Errorf("a run of %d where one beat was promised: %v", length, err)
 		}
 	}

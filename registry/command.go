@@ -1,5 +1,7 @@
 package registry
 
+import "github.com/rollcall/rollcall/registry/core"
+
 // Command is one request to the state machine. The set is closed. Each command declares its
 // methods beside its type, and has a kind and a case in reader.command, both in this file.
 type Command interface {
@@ -192,9 +194,9 @@ func ChangesRecords(c Command) bool { return c == nil || c.effect() != keepsReco
 func (s *State) applyCommand(c Command) Result {
 	switch {
 	case c == nil: // DecodeReplayed has skipped it
-		return s.unchangedResult(OK)
+		return s.unchangedResult(core.OK)
 	case s.core.Rules < c.rules():
-		return s.unchangedResult(RulesTooOld)
+		return s.unchangedResult(core.RulesTooOld)
 	}
 	return c.apply(s)
 }

@@ -10,7 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // decodableKinds returns an empty command for each kind that reader.command knows.
@@ -115,7 +116,7 @@ func TestEveryFieldIsEncodedAndCounted(t *testing.T) {
 		fillLargest(reflect.ValueOf(c))
 		switch c := c.(type) {
 		case *SetRules:
-			c.Level = LatestRules // a higher one is refused
+			c.Level = core.LatestRules // a higher one is refused
 		case *LeaveIdle:
 			c.Leave.Failed, c.Leave.Reason = false, "" // a closed session is no failure
 		case *Send:
@@ -146,7 +147,7 @@ func TestNewCommandsNeedANewRulesLevel(t *testing.T) {
 		if kind == kindNackWith { // and for flags
 			c = &Nack{GiveUp: true}
 		}
-		if c.rules() > LatestRules || kind > lastReleasedKind && c.rules() <= lastReleasedRules {
+		if c.rules() > core.LatestRules || kind > lastReleasedKind && c.rules() <= lastReleasedRules {
 			t.Errorf("%T has rules level %d: raise LatestRules in rules.go, and return that level from its method rules", c, c.rules())
 		}
 		if c.rules() == 0 {
@@ -154,7 +155,7 @@ func TestNewCommandsNeedANewRulesLevel(t *testing.T) {
 		}
 		s := newState()
 		s.core.Rules = c.rules() - 1
-		if r := s.applyCommand(c); r.Code != RulesTooOld {
+		if r := s.applyCommand(c); r.Code != core.RulesTooOld {
 			t.Errorf("%T below its rules level: code %d", c, r.Code)
 		}
 	}
@@ -179,7 +180,7 @@ func TestCommandEffects(t *testing.T) {
 
 func TestNilCommandHasNoEffect(t *testing.T) {
 	out := newState().apply(Position{1, 1}, &Entry{Commands: []Command{nil}})
-	if out.Results[0].Code != OK || len(out.Events) > 0 || GrowsState(nil) || !ChangesRecords(nil) || CommandSize(nil) != fixedSize {
+	if out.Results[0].Code != core.OK || len(out.Events) > 0 || GrowsState(nil) || !ChangesRecords(nil) || CommandSize(nil) != fixedSize {
 		t.Errorf("%+v, size %d", out, CommandSize(nil))
 	}
 }

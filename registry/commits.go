@@ -3,6 +3,8 @@ package registry
 import (
 	"slices"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const (
@@ -80,7 +82,7 @@ func (r *Replica) noteRetries(e *Entry, out *Outcome) {
 	}
 	for i, result := range out.Results {
 		for j := range result.Beats {
-			if result.Beats[j].Code != Duplicate {
+			if result.Beats[j].Code != core.Duplicate {
 				continue
 			}
 			if slot, alive := r.leases.FindEpoch(renewedEpoch(e.Commands[i], j)); alive && !r.leases.At(slot).FollowsParent() {

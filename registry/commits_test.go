@@ -3,6 +3,8 @@ package registry
 import (
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // stallAge lets one commit take some time, and returns the age at which it became a stall, or 0.
@@ -83,12 +85,12 @@ func TestBacklogStallsFromOneSlowCommitToTheNext(t *testing.T) {
 
 func TestRetriedHeartbeatGivesAChildNoDeadline(t *testing.T) {
 	c := newTickingBench(t)
-	c.applyOne(&SetRules{Level: PresenceRules})
+	c.applyOne(&SetRules{Level: core.PresenceRules})
 	parent := Parent{ID: "parent", Epoch: c.hold("parent", 1000)}
 	r, _ := c.applyOne(&Grant{NS: "ns", ID: "child", Spec: Spec{Parent: parent}})
 	c.beat(r.Lease.Epoch, 1)
 	c.r.ObserveCommits(c.mono, Uncommitted{Oldest: time.Second})
-	if code := c.beat(r.Lease.Epoch, 1).Code; code != Duplicate {
+	if code := c.beat(r.Lease.Epoch, 1).Code; code != core.Duplicate {
 		t.Fatalf("the retry has the code %v, want Duplicate", code)
 	}
 	for seq := range uint64(20) {

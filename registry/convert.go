@@ -4,7 +4,6 @@ import (
 	"unsafe"
 
 	"github.com/rollcall/rollcall/registry/internal/leases"
-	"github.com/rollcall/rollcall/registry/internal/locks"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/policy"
 )
@@ -24,14 +23,6 @@ func asExpiries(list []policy.TokenExpiry) []TokenExpiry {
 
 func asTicketKeys(list []policy.TicketKey) []TicketKey {
 	return unsafe.Slice((*TicketKey)(unsafe.SliceData(list)), len(list))
-}
-
-func asIdentities(list []mail.Identity) []Identity {
-	return unsafe.Slice((*Identity)(unsafe.SliceData(list)), len(list))
-}
-
-func asLockIdentities(list []locks.Identity) []Identity {
-	return unsafe.Slice((*Identity)(unsafe.SliceData(list)), len(list))
 }
 
 func fromMessageIDs(list []MessageID) []mail.MessageID {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // crowdBench is a leader whose wall clock runs with its lease clock. It expires what is due, and notes when.
@@ -22,7 +24,7 @@ func newCrowdBench(t *testing.T) *crowdBench {
 		seqs:         map[string]uint64{},
 		expired:      map[uint64]time.Duration{},
 	}
-	c.do(&SetRules{Level: LatestRules})
+	c.do(&SetRules{Level: core.LatestRules})
 	return c
 }
 
@@ -30,7 +32,7 @@ func (c *crowdBench) do(command Command) Result {
 	c.t.Helper()
 	c.wall = 1_000_000 + c.mono.Milliseconds()
 	result := c.entry(command).Results[0]
-	if result.Code != OK {
+	if result.Code != core.OK {
 		c.t.Fatalf("%T: got code %v, want OK", command, result.Code)
 	}
 	return result
@@ -55,7 +57,7 @@ func (c *crowdBench) renew(ids ...string) {
 	for _, id := range ids {
 		c.seqs[id]++
 		renewal := &Renew{Beats: Beats{}.Append(c.epochs[id], c.seqs[id])}
-		if code := c.do(renewal).Beats[0].Code; code != OK {
+		if code := c.do(renewal).Beats[0].Code; code != core.OK {
 			c.t.Fatalf("renewal of %s at %v: got code %v, want OK", id, c.mono-c.began, code)
 		}
 	}

@@ -3,6 +3,8 @@ package registry
 import (
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const ms = time.Millisecond
@@ -119,14 +121,14 @@ func TestRenewalMovesTheDeadlineAndARepeatedOneDoesNot(t *testing.T) {
 	c := newTickingBench(t)
 	epoch := c.hold("a", 1000)
 	c.runFor(600 * ms)
-	if b := c.beat(epoch, 5); b.Code != OK || b.RemainingMS != 1000 {
+	if b := c.beat(epoch, 5); b.Code != core.OK || b.RemainingMS != 1000 {
 		t.Fatalf("renewal: %+v", b)
 	}
 	c.runFor(600 * ms)
-	if b := c.beat(epoch, 5); b.Code != Duplicate || b.RemainingMS != 400 {
+	if b := c.beat(epoch, 5); b.Code != core.Duplicate || b.RemainingMS != 400 {
 		t.Fatalf("the same again: %+v", b)
 	}
-	if b := c.beat(epoch, 4); b.Code != StaleSequence || b.Current != 5 || b.RemainingMS != 400 {
+	if b := c.beat(epoch, 4); b.Code != core.StaleSequence || b.Current != 5 || b.RemainingMS != 400 {
 		t.Fatalf("a lower one: %+v", b)
 	}
 	at, x := c.runUntilDue(time.Second)

@@ -1,6 +1,9 @@
 package registry
 
-import "github.com/rollcall/rollcall/internal/tableid"
+import (
+	"github.com/rollcall/rollcall/internal/tableid"
+	"github.com/rollcall/rollcall/registry/core"
+)
 
 // A lease drains for one of two reasons. It is critical if its check has failed, and its holder ends
 // that by reporting a pass. It is drained if somebody asked for it, which no check undoes, and which
@@ -12,14 +15,14 @@ const DrainTable = tableid.Drains
 
 // KeepsDrain reports whether an id has a kept drain.
 func (s *State) KeepsDrain(ns, id string) bool {
-	return s.core.Rules >= DrainRules && s.incidents.Get(IncidentKey{Table: DrainTable, NS: ns, Name: id}) != ""
+	return s.core.Rules >= core.DrainRules && s.incidents.Get(IncidentKey{Table: DrainTable, NS: ns, Name: id}) != ""
 }
 
 // ObeysKeptDrain reports whether a kept drain holds such a lease at a rules level. The exceptions get
 // no traffic: contenders for a lock, and jobs, which are pinged and have neither an address nor a port.
 func (s *Spec) ObeysKeptDrain(rules uint32) bool {
 	if s.Pinged {
-		return rules >= PingedDrainRules && (s.Address != "" || s.Port != 0)
+		return rules >= core.PingedDrainRules && (s.Address != "" || s.Port != 0)
 	}
 	return !s.Contends
 }
@@ -31,7 +34,7 @@ func (s *State) mustDrain(ns, id string, spec *Spec) bool {
 // applyKeptDrain drains the changed copy l of a live lease if its id has a kept drain. A pinged lease
 // comes under that drain when it gets an address, or when the rules level rises.
 func (s *State) applyKeptDrain(l *Lease) {
-	if s.core.Rules >= PingedDrainRules && !l.drains() && s.mustDrain(l.NS, l.ID, &l.Spec) {
+	if s.core.Rules >= core.PingedDrainRules && !l.drains() && s.mustDrain(l.NS, l.ID, &l.Spec) {
 		*l = (&Patch{State: new(Draining)}).patched(*l)
 	}
 }
@@ -61,7 +64,7 @@ func (s *State) inheritsDrain(c *Grant) bool {
 func (s *State) resolveDrain(c *Patch, l *Lease) (*LeaseState, *CheckResult) {
 	state, check := c.State, c.Check
 	switch {
-	case s.core.Rules < DrainRules || state != nil || check == nil:
+	case s.core.Rules < core.DrainRules || state != nil || check == nil:
 	case l.isDrained():
 		check = nil
 	case check.Critical:

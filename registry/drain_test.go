@@ -3,6 +3,8 @@ package registry
 import (
 	"strings"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // Each script is a list of steps on one id, with the state that the last step leaves.
@@ -50,7 +52,7 @@ func TestDrainsAndChecks(t *testing.T) {
 		"old keep grant":                        "alive",
 	} {
 		t.Run(script, func(t *testing.T) {
-			level := uint32(DrainRules)
+			level := uint32(core.DrainRules)
 			if strings.HasPrefix(script, "old") {
 				level--
 			}
@@ -70,7 +72,7 @@ func TestDrainsAndChecks(t *testing.T) {
 					"serve":    &Ping{NS: "ns", ID: "a", TTL: 1000, Address: new("192.0.2.1")},
 					"crash":    &Ping{NS: "ns", ID: "a", Failed: true},
 					"move":     &Patch{NS: "ns", ID: "a", Epoch: last.Epoch, Port: new(uint16(80))},
-					"raise6":   &SetRules{Level: PingedDrainRules},
+					"raise6":   &SetRules{Level: core.PingedDrainRules},
 					"contend":  &Contend{Grant: grant, Limit: 1},
 					"drain":    patch(new(Draining), &CheckResult{}),
 					"undo":     patch(new(Alive), nil),
@@ -80,14 +82,14 @@ func TestDrainsAndChecks(t *testing.T) {
 					"expire":   &Expire{Term: 1, Burials: burials},
 					"keep":     &WriteIncidents{Records: []IncidentRecord{{Key: key, Value: "{}"}}},
 					"forget":   &WriteIncidents{Records: []IncidentRecord{{Key: key}}},
-					"raise":    &SetRules{Level: DrainRules},
+					"raise":    &SetRules{Level: core.DrainRules},
 				}[step]
 				if step == "reload" {
 					b.reload()
 					b.entry(&Serve{Term: 1, ClusterID: "c"})
 					continue
 				}
-				b.wantCode(OK, command)
+				b.wantCode(core.OK, command)
 				l, alive := b.r.Lease("ns", "a")
 				if alive {
 					last = l

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/internal/tableid"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // From FleetRules on, the newest end record of a declared id is pinned when it would be forgotten. It
@@ -17,7 +18,7 @@ const ExpectationTable = tableid.Expectations
 const declaredPrefix = "instance/"
 
 func (s *State) isDeclared(ns, id string) bool {
-	return s.core.Rules >= FleetRules && s.incidents.Version(ExpectationTable) != 0 &&
+	return s.core.Rules >= core.FleetRules && s.incidents.Version(ExpectationTable) != 0 &&
 		s.incidents.Get(IncidentKey{Table: ExpectationTable, NS: ns, Name: declaredPrefix + id}) != ""
 }
 
@@ -25,7 +26,7 @@ func (s *State) isDeclared(ns, id string) bool {
 func (s *State) forgetUndeclared(written []IncidentRecord) {
 	for _, r := range written {
 		if id, ofID := strings.CutPrefix(r.Name, declaredPrefix); ofID && r.Table == ExpectationTable && !s.isDeclared(r.NS, id) {
-			s.certificates.forgetPinned(Identity{r.NS, id})
+			s.certificates.forgetPinned(core.Identity{NS: r.NS, ID: id})
 		}
 	}
 }
@@ -41,7 +42,7 @@ func (k *certificates) pin(list *certificateList, c *certificate) {
 	}
 }
 
-func (k *certificates) forgetPinned(who Identity) {
+func (k *certificates) forgetPinned(who core.Identity) {
 	if list := k.pinned[who]; list != nil {
 		k.forget(list, list.newest[who])
 	}

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // newEndsBench returns a bench at a rules level that keeps so many end records in each list.
@@ -41,7 +43,7 @@ func TestFloodsSpareTheDeathsOfAService(t *testing.T) {
 	}
 	for name, flood := range floods {
 		for _, ns := range []string{"shop", "chat"} {
-			for level, want := range map[uint32]bool{endShareRules - 1: false, endShareRules: true} {
+			for level, want := range map[uint32]bool{core.EndShareRules - 1: false, core.EndShareRules: true} {
 				b := newEndsBench(t, level, 20)
 				b.come("shop", "pay-1", Spec{Service: "pay"}, true)
 				b.come("shop", "pay-2", Spec{Service: "pay"}, false)
@@ -61,7 +63,7 @@ func TestFloodsSpareTheDeathsOfAService(t *testing.T) {
 }
 
 func TestFloodsOfChildrenAndPingsSpareOtherDeaths(t *testing.T) {
-	b := newEndsBench(t, endShareRules, 20)
+	b := newEndsBench(t, core.EndShareRules, 20)
 	machine := b.mustGrant(&Grant{NS: "ns", ID: "agent:a", TTL: 1000})
 	service := childOf(machine, "pay@a", "pay")
 	service.Spec.Meta = []Pair{consulMarker}
@@ -76,7 +78,7 @@ func TestFloodsOfChildrenAndPingsSpareOtherDeaths(t *testing.T) {
 }
 
 func TestVisitsLeaveMostOfAListToTheDeathsOfAnotherNamespace(t *testing.T) {
-	b := newEndsBench(t, endShareRules, 100)
+	b := newEndsBench(t, core.EndShareRules, 100)
 	for i := range 70 {
 		b.come("shop", fmt.Sprint("pay", i), Spec{Service: "pay"}, true)
 	}
@@ -89,7 +91,7 @@ func TestVisitsLeaveMostOfAListToTheDeathsOfAnotherNamespace(t *testing.T) {
 }
 
 func TestLargeEndRecordsPushOutTheirOwnKind(t *testing.T) {
-	b := newEndsBench(t, endShareRules, 0)
+	b := newEndsBench(t, core.EndShareRules, 0)
 	b.r.certificates.lists[plainEnds].detailBytes = maxDetailBytes - 100_000
 	for i := range 20 {
 		b.come("shop", fmt.Sprint("pay", i), Spec{Service: "pay"}, true)
@@ -103,7 +105,7 @@ func TestLargeEndRecordsPushOutTheirOwnKind(t *testing.T) {
 }
 
 func TestOlderEndsOfAnIDGoWithItsNewerEnd(t *testing.T) {
-	b := newEndsBench(t, endShareRules, 5)
+	b := newEndsBench(t, core.EndShareRules, 5)
 	b.come("ns", "a", Spec{Service: "pay"}, true)
 	b.come("ns", "a", Spec{Owner: "ann"}, false)
 	for i := range 10 {
@@ -153,7 +155,7 @@ func modelVictim(ends []weighedEnd) int {
 func TestEndRecordsGiveWayAsInTheModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		most := rapid.IntRange(1, 12).Draw(rt, "most")
-		b := newEndsBench(t, endShareRules, uint32(most))
+		b := newEndsBench(t, core.EndShareRules, uint32(most))
 		var ends []weighedEnd
 		reloadAt := rapid.IntRange(0, 39).Draw(rt, "reload")
 		for i := range 40 {

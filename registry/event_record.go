@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/rollcall/rollcall/registry/internal/leases"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // eventRecord is an event as the event log and the durable image keep it: one immutable
@@ -133,7 +133,7 @@ func (e eventRecord) decode(revision uint64) (Event, error) {
 	ev := Event{Revision: revision, At: r.Varint(), NS: r.Text(), ID: r.Text(), Type: EventType(r.Byte())}
 	carried := r.Flags(eventAll)
 	if !ev.Type.mayCarry(carried) {
-		return Event{}, ErrMalformed
+		return Event{}, record.ErrMalformed
 	}
 	var presence byte
 	if carried&eventPresence != 0 {
@@ -165,7 +165,7 @@ func (e eventRecord) decode(revision uint64) (Event, error) {
 	}
 	if presence&presenceFailed != 0 {
 		if ev.Type != EventLeft {
-			return Event{}, ErrMalformed
+			return Event{}, record.ErrMalformed
 		}
 		ev.Certificate.Failed, ev.Certificate.Reason = true, r.Text()
 	}

@@ -6,8 +6,9 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/slotset"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // EventType names a change of the registry.
@@ -28,7 +29,7 @@ const (
 
 var eventNames = [...]string{"", "registered", "updated", "draining", "held", "released", "left", "expired", "evicted", "replaced"}
 
-func (t EventType) String() string { return nameOf(eventNames[:], t) }
+func (t EventType) String() string { return core.NameOf(eventNames[:], t) }
 
 // Event is one committed change of a lease. The revisions of events rise, with gaps
 // where mailboxes changed in between.
@@ -291,21 +292,21 @@ func (s *State) settleEvents() error {
 	g, list := &s.events, s.replay.events
 	slices.SortFunc(list, func(a, b loggedEvent) int { return cmp.Compare(a.revision, b.revision) })
 	if uint64(len(list)) != s.replay.kept || g.dropped.revision > s.core.Revision {
-		return fmt.Errorf("found %d events, expected %d: %w", len(list), s.replay.kept, ErrInconsistent)
+		return fmt.Errorf("found %d events, expected %d: %w", len(list), s.replay.kept, record.ErrInconsistent)
 	}
 	g.newest.Reserve(len(list))
 	last, cluster, wall := g.dropped.revision, uint64(0), g.dropped.wall
 	for _, e := range list {
 		h := e.record.head()
-		if e.revision <= last || h.cluster < cluster || h.wall < wall && s.core.Rules < clockStepRules {
-			return fmt.Errorf("event of revision %d: %w", e.revision, ErrInconsistent)
+		if e.revision <= last || h.cluster < cluster || h.wall < wall && s.core.Rules < core.ClockStepRules {
+			return fmt.Errorf("event of revision %d: %w", e.revision, record.ErrInconsistent)
 		}
 		last, cluster, wall = e.revision, h.cluster, h.wall
 		g.add(e.revision, e.record)
 		s.core.Sum += digestEvent(e.revision, e.record)
 	}
-	if last > s.core.Revision || cluster > s.core.ClusterMS || wall > s.core.Wall && s.core.Rules < clockStepRules {
-		return fmt.Errorf("events up to revision %d: %w", last, ErrInconsistent)
+	if last > s.core.Revision || cluster > s.core.ClusterMS || wall > s.core.Wall && s.core.Rules < core.ClockStepRules {
+		return fmt.Errorf("events up to revision %d: %w", last, record.ErrInconsistent)
 	}
 	g.made, g.added, g.stored = 0, 0, s.core.Revision
 	return nil

@@ -6,7 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // revisions lists those of the kept events.
@@ -20,7 +21,7 @@ func revisions(s *State) (list []uint64) {
 // limit sets what is kept.
 func (b *bench) limit(r Retention) {
 	b.t.Helper()
-	if r, _ := b.applyOne(&Serve{Term: 1, Retention: r}); r.Code != OK {
+	if r, _ := b.applyOne(&Serve{Term: 1, Retention: r}); r.Code != core.OK {
 		b.t.Fatalf("serve: code %d", r.Code)
 	}
 }
@@ -128,9 +129,9 @@ func TestFlushOfForgottenEvents(t *testing.T) {
 	b := newBench(t)
 	b.limit(Retention{EventMax: 2})
 	flush := func() (put, gone int) {
-		b.r.Flush(func(kind Kind, _, value []byte) {
+		b.r.Flush(func(kind record.Kind, _, value []byte) {
 			switch {
-			case kind != KindEvent:
+			case kind != record.KindEvent:
 			case value == nil:
 				gone++
 			default:
@@ -164,7 +165,7 @@ func TestLoadRefusesEvents(t *testing.T) {
 		return d
 	}
 	name := func(revision byte) string {
-		return string([]byte{byte(KindEvent), 0, 0, 0, 0, 0, 0, 0, revision})
+		return string([]byte{byte(record.KindEvent), 0, 0, 0, 0, 0, 0, 0, revision})
 	}
 	if _, err := image().load(); err != nil {
 		t.Fatal(err)
@@ -173,15 +174,15 @@ func TestLoadRefusesEvents(t *testing.T) {
 		damage func(d *disk)
 		want   error
 	}{
-		"one is missing":   {func(d *disk) { delete(d.records, name(4)) }, ErrInconsistent},
-		"one is too many":  {func(d *disk) { d.records[name(6)] = d.records[name(5)] }, ErrInconsistent},
-		"one was dropped":  {func(d *disk) { d.rename(name(3), name(2)) }, ErrInconsistent},
-		"one is to come":   {func(d *disk) { d.rename(name(5), name(6)) }, ErrInconsistent},
-		"two are swapped":  {func(d *disk) { d.rename(name(3), "x"); d.rename(name(4), name(3)); d.rename("x", name(4)) }, ErrInconsistent},
-		"wall goes back":   {func(d *disk) { d.records[name(4)] = earlier(t, d.records[name(4)]) }, ErrInconsistent},
-		"one is cut short": {func(d *disk) { d.records[name(3)] = d.records[name(3)][:9] }, ErrMalformed},
-		"another version":  {func(d *disk) { d.records[name(3)] = append([]byte{9}, d.records[name(3)][1:]...) }, ErrMalformed},
-		"a long key":       {func(d *disk) { d.rename(name(3), name(3)+"x") }, ErrMalformed},
+		"one is missing":   {func(d *disk) { delete(d.records, name(4)) }, record.ErrInconsistent},
+		"one is too many":  {func(d *disk) { d.records[name(6)] = d.records[name(5)] }, record.ErrInconsistent},
+		"one was dropped":  {func(d *disk) { d.rename(name(3), name(2)) }, record.ErrInconsistent},
+		"one is to come":   {func(d *disk) { d.rename(name(5), name(6)) }, record.ErrInconsistent},
+		"two are swapped":  {func(d *disk) { d.rename(name(3), "x"); d.rename(name(4), name(3)); d.rename("x", name(4)) }, record.ErrInconsistent},
+		"wall goes back":   {func(d *disk) { d.records[name(4)] = earlier(t, d.records[name(4)]) }, record.ErrInconsistent},
+		"one is cut short": {func(d *disk) { d.records[name(3)] = d.records[name(3)][:9] }, record.ErrMalformed},
+		"another version":  {func(d *disk) { d.records[name(3)] = append([]byte{9}, d.records[name(3)][1:]...) }, record.ErrMalformed},
+		"a long key":       {func(d *disk) { d.rename(name(3), name(3)+"x") }, record.ErrMalformed},
 	} {
 		d := image()
 		tt.damage(d)

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func TestMassExpiryDelaysNeitherLocksNorOtherServices(t *testing.T) {
@@ -13,7 +15,7 @@ func TestMassExpiryDelaysNeitherLocksNorOtherServices(t *testing.T) {
 		crowd[i] = Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 1000, Spec: Spec{Service: "crowd"}}
 	}
 	commands := []Command{
-		&SetRules{Level: LatestRules},
+		&SetRules{Level: core.LatestRules},
 		&GrantBatch{Grants: crowd},
 		&Grant{NS: "ns", ID: "web", TTL: 1000, Spec: Spec{Service: "web"}},
 		&Contend{Grant: Grant{NS: "ns", ID: "lock:holder", TTL: 1000}},

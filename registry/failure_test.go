@@ -5,12 +5,14 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // failingCommands returns the life of a lease that turns critical and fails, in a new state.
 func failingCommands() []Command {
 	return []Command{
-		&SetRules{Level: FailureRules},
+		&SetRules{Level: core.FailureRules},
 		&Grant{NS: "ns", ID: "a", TTL: 500, Spec: Spec{Pinged: true}},
 		&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(Draining), Check: &CheckResult{true, "disk full"}},
 		&Leave{NS: "ns", ID: "a", Epoch: 1, Failed: true, Reason: "exit code 7"},
@@ -56,7 +58,7 @@ func TestFailureReachesChildrenAndSurvivesRestart(t *testing.T) {
 			t.Errorf("the end record of %s is %+v", id, c)
 		}
 	}
-	if again, ev := b.applyOne(&Leave{NS: "ns", ID: "p", Epoch: parent.Epoch}); ev != nil || again.Code != OK || *again.Certificate != *events[0].Certificate {
+	if again, ev := b.applyOne(&Leave{NS: "ns", ID: "p", Epoch: parent.Epoch}); ev != nil || again.Code != core.OK || *again.Certificate != *events[0].Certificate {
 		t.Errorf("a repeated leave gets %+v", again)
 	}
 }
@@ -131,10 +133,10 @@ func TestPingedIsStored(t *testing.T) {
 }
 
 func TestFailuresAndChecksNeedTheirRulesLevel(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: FailureRules - 1})
+	b := newBenchAt(t, &SetRules{Level: core.FailureRules - 1})
 	critical := &Grant{NS: "ns", ID: "b", Draining: true, Spec: Spec{Check: CheckResult{Critical: true}}}
 	for _, c := range append(failingCommands()[1:], critical, &Txn{Then: []Command{critical}}) {
-		if r, _ := b.applyOne(c); r.Code != RulesTooOld {
+		if r, _ := b.applyOne(c); r.Code != core.RulesTooOld {
 			t.Errorf("%+v: code %d", c, r.Code)
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // auditOwnerLists checks that the lists of owners agree with their presence.
@@ -30,7 +32,7 @@ func declaring(id, value string) IncidentRecord {
 }
 
 func TestDeclarationKeepsNoEndBelowItsLevel(t *testing.T) {
-	b := newEndsBench(t, FleetRules-1, 3)
+	b := newEndsBench(t, core.FleetRules-1, 3)
 	b.entry(&WriteIncidents{Records: []IncidentRecord{declaring("x", "{}")}})
 	b.come("ns", "x", Spec{}, true)
 	if b.passTime(25 * time.Hour); b.keeps("ns", "x") {
@@ -41,7 +43,7 @@ func TestDeclarationKeepsNoEndBelowItsLevel(t *testing.T) {
 // One replica restarts from its incrementally flushed records, and must stay equal to one that does not.
 func TestDeclaredIDsKeepTheirNewestEnd(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
-		steady, b, d := newEndsBench(t, FleetRules, 2), newEndsBench(t, FleetRules, 2), &disk{records: map[string][]byte{}}
+		steady, b, d := newEndsBench(t, core.FleetRules, 2), newEndsBench(t, core.FleetRules, 2), &disk{records: map[string][]byte{}}
 		both := func(step func(*bench)) { step(steady); step(b) }
 		declared, owed := map[string]bool{}, map[string]uint64{}
 		r.Repeat(map[string]func(*rapid.T){
@@ -95,7 +97,7 @@ func TestDeclaredIDsKeepTheirNewestEnd(t *testing.T) {
 
 // An estimate from its renewals would turn most of a child's life into an outage.
 func TestEndRecordKnowsWhenItsLeaseBegan(t *testing.T) {
-	b := newEndsBench(t, FleetRules, 3)
+	b := newEndsBench(t, core.FleetRules, 3)
 	parent := b.grant("agent")
 	l := b.mustGrant(&Grant{NS: "ns", ID: "web", Spec: Spec{Parent: Parent{ID: "agent", Epoch: parent}}})
 	b.beat(parent, 1)
@@ -110,9 +112,9 @@ func TestEndRecordKnowsWhenItsLeaseBegan(t *testing.T) {
 func TestCancelEndsOnlyOneMessageAndItsCopies(t *testing.T) {
 	b := newSenderMail(t, 100)
 	cancel := func(n int) Command { return &DeleteMail{NS: "ns", Owner: "bob", Message: new(messageID(n))} }
-	b.expect(RulesTooOld, cancel(1))
-	b.entry(&SetRules{Level: FleetRules})
-	b.expect(NoMessage, cancel(1))
+	b.expect(core.RulesTooOld, cancel(1))
+	b.entry(&SetRules{Level: core.FleetRules})
+	b.expect(core.NoMessage, cancel(1))
 	b.limits(MailLimits{MaxAttempts: 1})
 	b.enter("bob", "phone")
 	b.enter("bob", "laptop")
@@ -120,13 +122,13 @@ func TestCancelEndsOnlyOneMessageAndItsCopies(t *testing.T) {
 	for n := 1; n <= 4; n++ {
 		b.deliver(toOwner("bob", n), 2, 0)
 	}
-	b.expect(OK, &Nack{NS: "ns", ID: "phone", Messages: messageIDs(1)})
-	b.expect(OK, &Ack{NS: "ns", ID: "phone", Messages: messageIDs(2)})
+	b.expect(core.OK, &Nack{NS: "ns", ID: "phone", Messages: messageIDs(1)})
+	b.expect(core.OK, &Ack{NS: "ns", ID: "phone", Messages: messageIDs(2)})
 	for _, want := range []struct {
 		message, ended int
 		state          MessageState
 	}{{1, 3, MessageExpired}, {1, 0, MessageExpired}, {2, 1, MessageAcked}, {3, 1, MessageExpired}} {
-		if done := b.expect(OK, cancel(want.message)).Mail; done.Acked != want.ended || done.Message.State != want.state {
+		if done := b.expect(core.OK, cancel(want.message)).Mail; done.Acked != want.ended || done.Message.State != want.state {
 			t.Errorf("got %+v, want %+v", done, want)
 		}
 	}
@@ -143,7 +145,7 @@ func TestCancelEndsOnlyOneMessageAndItsCopies(t *testing.T) {
 func BenchmarkOwnersPage(t *testing.B) {
 	for _, n := range []int{1000, 100_000} {
 		t.Run(fmt.Sprint(n), func(t *testing.B) {
-			b := newEndsBench(t, FleetRules, 100)
+			b := newEndsBench(t, core.FleetRules, 100)
 			for i := range n {
 				if id := fmt.Sprint("valve-", i); i%(n/100) == 0 {
 					b.come("ns", id, Spec{Owner: id}, true)

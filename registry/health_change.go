@@ -2,7 +2,7 @@ package registry
 
 import (
 	"github.com/rollcall/rollcall/registry/internal/leases"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Traits has the facts about a lease on which the health of its service depends.

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func outlineOf(l *Lease) Outline {
@@ -33,7 +35,7 @@ func drawTiedCommand(rt *rapid.T, b *bench) Command {
 // the encoding.
 func TestCensusAgreesWithTheDecodedRecords(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		b := newBenchAt(t, &SetRules{Level: LatestRules})
+		b := newBenchAt(t, &SetRules{Level: core.LatestRules})
 		b.entry(&Serve{Term: b.at.Term, ClusterID: b.r.ClusterID(), Retention: Retention{EventMax: rapid.Uint32Range(1, 20).Draw(rt, "events")}})
 		for range 20 {
 			b.entry(drawCommand(rt, b.r.Revision()), drawTiedCommand(rt, b))

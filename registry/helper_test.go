@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/hold"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/locks"
@@ -81,7 +82,7 @@ func (b *bench) applyOne(c Command) (Result, *Event) {
 func (b *bench) grant(id string) uint64 {
 	b.t.Helper()
 	r, _ := b.applyOne(&Grant{NS: "ns", ID: id, TTL: 10_000})
-	if r.Code != OK {
+	if r.Code != core.OK {
 		b.t.Fatalf("grant %s: code %d", id, r.Code)
 	}
 	return r.Lease.Epoch
@@ -136,11 +137,11 @@ func audit(s *State) error {
 
 // auditEvents checks that the event log finds its events.
 func auditEvents(g *eventLog) error {
-	last := make(map[Identity]int)
+	last := make(map[core.Identity]int)
 	weight := uint64(0)
 	for i := range g.count {
 		h := g.at(i).record.head()
-		who := Identity{h.ns, h.id}
+		who := core.Identity{NS: h.ns, ID: h.id}
 		want := -1
 		if before, ok := last[who]; ok {
 			want = before
@@ -343,7 +344,7 @@ func drawEntry(t *rapid.T, revision uint64) Entry {
 	e := Entry{Wall: rapid.Int64Range(-5, 100_000).Draw(t, "wall"), Advance: rapid.Uint32Range(0, 3000).Draw(t, "advance"), Proposer: "n1"}
 	if rapid.IntRange(0, 5).Draw(t, "rules change") == 0 {
 		e.Commands = append(e.Commands, &SetRules{
-			Level:         LatestRules - rapid.Uint32Range(0, LatestRules).Draw(t, "rules behind"), // rapid prefers small numbers
+			Level:         core.LatestRules - rapid.Uint32Range(0, core.LatestRules).Draw(t, "rules behind"), // rapid prefers small numbers
 			FirstRevision: rapid.SampledFrom([]uint64{0, 0, 20}).Draw(t, "first revision"),
 		})
 	}

@@ -3,18 +3,20 @@ package registry
 import (
 	"fmt"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func TestAHiddenChildFollowsItsParentInTheServedNamespace(t *testing.T) {
 	b := newPresenceBench(t)
-	b.wantCode(OK, &LimitNamespaces{Max: 2})
+	b.wantCode(core.OK, &LimitNamespaces{Max: 2})
 	parent := b.mustGrant(&Grant{NS: "ns", ID: "p", TTL: 10_000})
 	child := func(ns string) *Grant {
 		c := childOf(parent, "c", "")
 		c.NS = ns
 		return c
 	}
-	b.wantCode(NoParent, child("other"), child("consul:other"))
+	b.wantCode(core.NoParent, child("other"), child("consul:other"))
 	b.wantEvents("registered c, registered c", &Txn{Then: []Command{child("ns"), child("consul:ns")}})
 	b.mustGrant(&Grant{NS: "second", ID: "p", TTL: 10_000}) // the hidden namespace does not count
 	if page := b.r.List(Query{NS: "ns", Parent: "p", Limit: 10}); len(page.Leases) != 1 {
@@ -68,12 +70,12 @@ func TestReplicasAgreeOnACascadeOfHiddenChildrenAcrossLoads(t *testing.T) {
 }
 
 func TestAHiddenParentNeedsAnchorRules(t *testing.T) {
-	for rules, want := range map[uint32]Code{AnchorRules - 1: NoParent, AnchorRules: OK} {
+	for rules, want := range map[uint32]core.Code{core.AnchorRules - 1: core.NoParent, core.AnchorRules: core.OK} {
 		b := newPresenceBench(t)
 		b.r.core.Rules = rules
 		child := childOf(b.mustGrant(&Grant{NS: "consul:ns", ID: "p", TTL: 10_000}), "c", "")
 		child.NS = "ns"
-		b.wantCode(NoParent, child)
+		b.wantCode(core.NoParent, child)
 		child.NS = "consul:ns"
 		b.wantCode(want, child)
 	}

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // modelHistory has all events of a model, and the number of those that are forgotten.
@@ -22,7 +24,7 @@ type modelHistory struct {
 // follow adds the outcome of an entry with one command.
 func (h *modelHistory) follow(t *rapid.T, e *Entry, out Outcome) {
 	h.cluster += uint64(e.Advance)
-	if serve, ok := e.Commands[0].(*Serve); ok && out.Results[0].Code == OK {
+	if serve, ok := e.Commands[0].(*Serve); ok && out.Results[0].Code == core.OK {
 		h.limits = serve.Retention.WithDefaults()
 	}
 	for _, ev := range out.Events {
@@ -45,7 +47,7 @@ func (h *modelHistory) beyond() bool {
 
 // check compares an event with the live leases before and after it.
 func (h *modelHistory) check(t *rapid.T, ev *Event) {
-	who := Identity{ev.NS, ev.ID}
+	who := core.Identity{NS: ev.NS, ID: ev.ID}
 	before, lived := h.at(ev.Revision - 1)[who]
 	after, lives := h.at(ev.Revision)[who]
 	if lived != (ev.Before != nil) || lives != (ev.Lease != nil) || ev.At != h.model.wall {
@@ -60,7 +62,7 @@ func (h *modelHistory) check(t *rapid.T, ev *Event) {
 }
 
 // at returns the leases that were live at the end of a revision.
-func (h *modelHistory) at(revision uint64) map[Identity]Lease {
+func (h *modelHistory) at(revision uint64) map[core.Identity]Lease {
 	if past := h.model.past; revision < uint64(len(past)) {
 		return past[revision]
 	}

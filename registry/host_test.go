@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func TestReplacedMetaKeepsTheHost(t *testing.T) {
@@ -24,14 +25,14 @@ func TestReplacedMetaKeepsTheHost(t *testing.T) {
 		patch Patch
 		want  []Pair
 	}{
-		{"replaced", keptHostRules, Patch{Meta: &[]Pair{rack, zone}}, []Pair{rack, host, zone}},
-		{"emptied", keptHostRules, Patch{Meta: &[]Pair{}}, []Pair{host}},
-		{"named", keptHostRules, Patch{Meta: &[]Pair{otherHost}}, []Pair{otherHost}},
-		{"removed", keptHostRules, Patch{Merge: removal}, []Pair{zone}},
-		{"replaced and removed", keptHostRules, Patch{Meta: &[]Pair{rack}, Merge: removal}, []Pair{rack}},
-		{"last free place", keptHostRules, Patch{Meta: new(full[1:])}, slices.Concat(full[1:], []Pair{host})},
-		{"full", keptHostRules, Patch{Meta: &full}, full},
-		{"earlier level", keptHostRules - 1, Patch{Meta: &[]Pair{rack}}, []Pair{rack}},
+		{"replaced", core.KeptHostRules, Patch{Meta: &[]Pair{rack, zone}}, []Pair{rack, host, zone}},
+		{"emptied", core.KeptHostRules, Patch{Meta: &[]Pair{}}, []Pair{host}},
+		{"named", core.KeptHostRules, Patch{Meta: &[]Pair{otherHost}}, []Pair{otherHost}},
+		{"removed", core.KeptHostRules, Patch{Merge: removal}, []Pair{zone}},
+		{"replaced and removed", core.KeptHostRules, Patch{Meta: &[]Pair{rack}, Merge: removal}, []Pair{rack}},
+		{"last free place", core.KeptHostRules, Patch{Meta: new(full[1:])}, slices.Concat(full[1:], []Pair{host})},
+		{"full", core.KeptHostRules, Patch{Meta: &full}, full},
+		{"earlier level", core.KeptHostRules - 1, Patch{Meta: &[]Pair{rack}}, []Pair{rack}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			b := newBenchAt(t, &SetRules{Level: tc.level})
@@ -49,7 +50,7 @@ func TestReplacedMetaKeepsTheHost(t *testing.T) {
 
 func TestKeepingTheHostIsNoChange(t *testing.T) {
 	meta := []Pair{{hostname.MetaKey, "db1"}, {"zone", "a"}}
-	b := newBenchAt(t, &SetRules{Level: keptHostRules})
+	b := newBenchAt(t, &SetRules{Level: core.KeptHostRules})
 	l := b.entry(&Grant{NS: "ns", ID: "w", TTL: 5000, Spec: Spec{Meta: meta}}).Results[0].Lease
 
 	b.entry(&Patch{NS: l.NS, ID: l.ID, Epoch: l.Epoch, Meta: new(meta[1:])})

@@ -4,22 +4,8 @@ import (
 	"encoding/binary"
 	"math"
 
-	"github.com/rollcall/rollcall/registry/internal/record"
-)
-
-// Kind names a kind of record in the durable image.
-type Kind uint8
-
-// The kinds; raftstore keeps one bucket for each.
-const (
-	KindMeta        = Kind(record.KindMeta)
-	KindLease       = Kind(record.KindLease)
-	KindCertificate = Kind(record.KindCertificate)
-	KindEvent       = Kind(record.KindEvent)
-	KindMailbox     = Kind(record.KindMailbox)
-	KindMessage     = Kind(record.KindMessage)
-	KindBody        = Kind(record.KindBody)   // by BodyKey
-	KindReason      = Kind(record.KindReason) // of the last nack, by BodyKey
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // image lists the end records and deletions that the durable image lacks, so that a Flush needs no
@@ -53,7 +39,7 @@ func (m *image) recordLost(kind record.Kind, epoch uint64) {
 // Renewals are no records; see Renewals. Keys and values belong to the caller. Flush
 // passes each change once, so a caller whose transaction fails has to keep the records, or
 // to give up the image.
-func (s *State) Flush(put func(kind Kind, key, value []byte)) {
+func (s *State) Flush(put func(kind record.Kind, key, value []byte)) {
 	out := s.newFlushing(put)
 	s.leases.Flush(out.Writer, s.locks.AppendLimit)
 	out.putHistory(math.MaxInt)
@@ -84,8 +70,8 @@ type flushing struct {
 	state *State
 }
 
-func (s *State) newFlushing(put func(kind Kind, key, value []byte)) flushing {
-	return flushing{record.NewWriter(s.FlushSize(), func(kind record.Kind, key, value []byte) { put(Kind(kind), key, value) }), s}
+func (s *State) newFlushing(put func(kind record.Kind, key, value []byte)) flushing {
+	return flushing{record.NewWriter(s.FlushSize(), func(kind record.Kind, key, value []byte) { put(kind, key, value) }), s}
 }
 
 func (f *flushing) appendKey(epoch uint64) []byte {
@@ -98,7 +84,7 @@ func (f *flushing) putCertificate(c *certificate) {
 	}
 	c.dirty, c.stored = false, true
 	value := f.Keep(appendCertificateRecord(f.Buffer(), c))
-	f.Put(record.KindCertificate, f.appendKey(c.Revision), value) // keys of revisions are appended, and deleted from the front
+	f.Put(record.KindEndRecord, f.appendKey(c.Revision), value) // keys of revisions are appended, and deleted from the front
 }
 
 // metaKey is the key of the record of KindMeta that has the index and the other fields of the state.
@@ -153,7 +139,7 @@ func (s *State) loadMeta(r *reader) {
 	flags := r.Flags(metaAll)
 	s.unserved = flags&metaUnserved != 0
 	if flags&metaRules != 0 {
-		if s.core.Rules = r.Uvarint32(); s.core.Rules > LatestRules {
+		if s.core.Rules = r.Uvarint32(); s.core.Rules > core.LatestRules {
 			r.newer = s.core.Rules
 		}
 		s.first = r.Uvarint()

@@ -1,11 +1,11 @@
 package registry
 
-import "github.com/rollcall/rollcall/registry/internal/record"
+import "github.com/rollcall/rollcall/registry/record"
 
 // FlushHistory does a part of the next Flush in advance: it passes about that many bytes of end
 // records, events and deletions, and reports whether more may be left. The caller must write them in
 // one transaction with the records of that Flush, and before them. FlushSize counts them until then.
-func (s *State) FlushHistory(bytes int, put func(kind Kind, key, value []byte)) (more bool) {
+func (s *State) FlushHistory(bytes int, put func(kind record.Kind, key, value []byte)) (more bool) {
 	out := s.newFlushing(put)
 	return out.putHistory(bytes)
 }

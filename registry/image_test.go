@@ -11,7 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // disk is a durable image and a log, as raftstore would keep them.
@@ -30,7 +30,7 @@ type logged struct {
 }
 
 func (d *disk) flush(s *State) {
-	s.Flush(func(kind Kind, key, value []byte) {
+	s.Flush(func(kind record.Kind, key, value []byte) {
 		name := string(append([]byte{byte(kind)}, key...))
 		if value == nil {
 			delete(d.records, name)
@@ -44,7 +44,7 @@ func (d *disk) flush(s *State) {
 func (d *disk) load() (*Replica, error) {
 	r := NewReplica("n1")
 	for name, value := range d.records {
-		if err := r.Load(Kind(name[0]), []byte(name[1:]), value); err != nil {
+		if err := r.Load(record.Kind(name[0]), []byte(name[1:]), value); err != nil {
 			return nil, err
 		}
 	}
@@ -125,9 +125,9 @@ func TestImageAndLogMakeTheSameState(t *testing.T) {
 
 func TestFlushHandsOutOnlyWhatChanged(t *testing.T) {
 	b := newBench(t)
-	count := func() map[Kind][2]int {
-		n := make(map[Kind][2]int)
-		b.r.Flush(func(kind Kind, _, value []byte) {
+	count := func() map[record.Kind][2]int {
+		n := make(map[record.Kind][2]int)
+		b.r.Flush(func(kind record.Kind, _, value []byte) {
 			c := n[kind]
 			if value == nil {
 				c[1]++
@@ -145,16 +145,16 @@ func TestFlushHandsOutOnlyWhatChanged(t *testing.T) {
 		t.Error("nothing to flush after a grant")
 	}
 	// One service record is that of the leases without one.
-	want := map[Kind][2]int{KindMeta: {2, 0}, KindLease: {1, 0}, KindCertificate: {1, 0}, KindEvent: {3, 0}}
+	want := map[record.Kind][2]int{record.KindMeta: {2, 0}, record.KindLease: {1, 0}, record.KindEndRecord: {1, 0}, record.KindEvent: {3, 0}}
 	if got := count(); !reflect.DeepEqual(got, want) {
 		t.Errorf("first flush: %v, want %v", got, want)
 	}
 	b.beat(stays, 1)
-	if got := count(); !reflect.DeepEqual(got, map[Kind][2]int{KindMeta: {1, 0}}) {
+	if got := count(); !reflect.DeepEqual(got, map[record.Kind][2]int{record.KindMeta: {1, 0}}) {
 		t.Errorf("flush after a renewal: %v", got)
 	}
 	b.applyOne(&Evict{NS: "ns", ID: "stays"})
-	want = map[Kind][2]int{KindMeta: {1, 1}, KindLease: {0, 1}, KindCertificate: {1, 0}, KindEvent: {1, 0}}
+	want = map[record.Kind][2]int{record.KindMeta: {1, 1}, record.KindLease: {0, 1}, record.KindEndRecord: {1, 0}, record.KindEvent: {1, 0}}
 	if got := count(); !reflect.DeepEqual(got, want) {
 		t.Errorf("flush after the end: %v, want %v", got, want)
 	}

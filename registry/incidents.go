@@ -4,8 +4,9 @@ import (
 	"encoding/binary"
 
 	"github.com/rollcall/rollcall/internal/tableid"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/incidents"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 type (
@@ -23,7 +24,7 @@ type WriteIncidents struct {
 	Limit, LimitPerNS uint32
 }
 
-func (*WriteIncidents) rules() uint32  { return IncidentRules }
+func (*WriteIncidents) rules() uint32  { return core.IncidentRules }
 func (*WriteIncidents) effect() effect { return changesRecords } // a full disk must not stop alerts
 
 func (c *WriteIncidents) size() int {
@@ -65,22 +66,22 @@ func (r *reader) writeIncidents() *WriteIncidents {
 
 func (c *WriteIncidents) apply(s *State) Result {
 	code := c.check(s)
-	if code == OK {
+	if code == core.OK {
 		c.put(s)
 	}
 	return s.unchangedResult(code)
 }
 
-func (c *WriteIncidents) check(s *State) Code {
+func (c *WriteIncidents) check(s *State) core.Code {
 	for _, r := range c.If {
 		if s.incidents.Get(r.Key) != r.Value {
-			return Superseded
+			return core.Superseded
 		}
 	}
 	if c.Limit > 0 && !s.incidents.Fits(c.Records, c.Limit, c.LimitPerNS) {
-		return OverQuota
+		return core.OverQuota
 	}
-	return OK
+	return core.OK
 }
 
 func (c *WriteIncidents) put(s *State) {
@@ -91,7 +92,7 @@ func (c *WriteIncidents) put(s *State) {
 }
 
 // CheckIncidents returns OK if the conditions and the limits of a command hold now, or else its code. It writes nothing.
-func (s *State) CheckIncidents(c *WriteIncidents) Code { return c.check(s) }
+func (s *State) CheckIncidents(c *WriteIncidents) core.Code { return c.check(s) }
 
 // IsEmpty reports whether a restore would discard nothing that a client has written. Tokens, keys, bans
 // and quotas outlast a restore, and the leader writes the other tables by itself.

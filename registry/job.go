@@ -3,7 +3,8 @@ package registry
 import (
 	"encoding/binary"
 
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // WriteJob changes the records of a job and its lease, both or neither. Its writer has computed the
@@ -26,7 +27,7 @@ const (
 	jobAll = 1<<iota - 1
 )
 
-func (*WriteJob) rules() uint32 { return JobRules }
+func (*WriteJob) rules() uint32 { return core.JobRules }
 func (c *WriteJob) size() int   { return c.Write.size() + c.Ping.size() }
 
 func (c *WriteJob) effect() effect {
@@ -57,16 +58,16 @@ func (*WriteJob) decode(r *reader, _ commandKind) Command {
 
 func (c *WriteJob) apply(s *State) Result {
 	if c.IfEpoch != nil && *c.IfEpoch != s.EpochOf(c.Ping.NS, c.Ping.ID) {
-		return s.unchangedResult(Superseded)
+		return s.unchangedResult(core.Superseded)
 	}
 	r := s.unchangedResult(c.Write.check(s))
-	if r.Code == OverQuota {
-		r.Code = TooManyJobs
+	if r.Code == core.OverQuota {
+		r.Code = core.TooManyJobs
 	}
-	if r.Code == OK && c.Pings {
+	if r.Code == core.OK && c.Pings {
 		r = c.Ping.applyAndEnd(s, c.Leaves || c.Ping.Failed)
 	}
-	if r.Code == OK {
+	if r.Code == core.OK {
 		c.Write.put(s)
 	}
 	return r

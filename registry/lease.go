@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 )
 
@@ -22,15 +23,7 @@ const (
 
 var stateNames = [...]string{"", "alive", "draining", "held", "left", "expired", "evicted"}
 
-func (s LeaseState) String() string { return nameOf(stateNames[:], s) }
-
-// nameOf returns the name of an enumerated value, or "" if it has none.
-func nameOf[T ~uint8](names []string, v T) string {
-	if int(v) < len(names) {
-		return names[v]
-	}
-	return ""
-}
+func (s LeaseState) String() string { return core.NameOf(stateNames[:], s) }
 
 // ParseLeaseState returns the state of that name.
 func ParseLeaseState(name string) (LeaseState, bool) {
@@ -125,7 +118,7 @@ const (
 
 var causeNames = [...]string{"", "expired", "left", "evicted", "replaced"}
 
-func (c Cause) String() string { return nameOf(causeNames[:], c) }
+func (c Cause) String() string { return core.NameOf(causeNames[:], c) }
 
 // Certificate is the durable record of why a lease ended.
 type Certificate struct {

@@ -3,7 +3,8 @@ package registry
 import (
 	"encoding/binary"
 
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // GrantBatch applies several grants, each with its own outcome. Result.Beats has one element for
@@ -11,7 +12,7 @@ import (
 type GrantBatch struct{ Grants []Grant }
 
 func (c *GrantBatch) rules() uint32 {
-	level := uint32(PresenceRules)
+	level := uint32(core.PresenceRules)
 	for i := range c.Grants {
 		level = max(level, c.Grants[i].rules())
 	}
@@ -49,7 +50,7 @@ func (c *GrantBatch) apply(s *State) Result {
 	outcomes := make([]BeatResult, len(c.Grants))
 	for i := range c.Grants {
 		r := s.grantLease(&c.Grants[i], true)
-		if outcomes[i].Code = r.Code; r.Code == OK || r.Code == Duplicate {
+		if outcomes[i].Code = r.Code; r.Code == core.OK || r.Code == core.Duplicate {
 			outcomes[i].TTL, outcomes[i].Current = r.Lease.TTL, r.Lease.Epoch
 		}
 	}

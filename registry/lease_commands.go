@@ -4,8 +4,9 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Grant creates a lease for an id, or takes over the live lease that the id has.
@@ -41,19 +42,19 @@ const (
 
 func (c *Grant) rules() uint32 {
 	if c.Spec.Person.Stamp != (ProfileStamp{}) {
-		return ProfileRules
+		return core.ProfileRules
 	}
 	if c.Written != nil {
-		return MetaOrderRules
+		return core.MetaOrderRules
 	}
 	if c.Continues != 0 {
-		return DrainRules
+		return core.DrainRules
 	}
 	if c.Choice != nil || c.Spec.Person != (Person{}) {
-		return PeopleRules
+		return core.PeopleRules
 	}
 	if c.Spec.hasTies() || c.OwnerLimit > 0 {
-		return PresenceRules
+		return core.PresenceRules
 	}
 	return 0
 }
@@ -126,11 +127,11 @@ func (s *State) grantLease(c *Grant, checkQuota bool) Result {
 		}
 	}
 	if alive && c.IfAbsent {
-		return s.presentLease(Taken, old)
+		return s.presentLease(core.Taken, old)
 	}
 	if c.Spec.hasTies() {
-		var refusal Code
-		if c, refusal = s.resolveTies(*c); refusal != OK {
+		var refusal core.Code
+		if c, refusal = s.resolveTies(*c); refusal != core.OK {
 			return s.unchangedResult(refusal)
 		}
 	}
@@ -138,7 +139,7 @@ func (s *State) grantLease(c *Grant, checkQuota bool) Result {
 		return s.takeOver(c, old)
 	}
 	if checkQuota && (s.overLeaseQuota(c.NS) || s.overNamespaceLimit(c.NS)) {
-		return s.unchangedResult(OverQuota)
+		return s.unchangedResult(core.OverQuota)
 	}
 	s.core.NextRevision()
 	l := s.addLease(c, s.core.Revision, 0)
@@ -173,12 +174,12 @@ func (s *State) completeGrant(r Result) Result {
 func (s *State) repeatedGrant(c *Grant, slot uint32, alive bool) (Result, bool) {
 	if alive {
 		if from := s.leases.At(slot).Packed.Origin(); from.Key == c.Key {
-			r := s.presentLease(Duplicate, slot)
+			r := s.presentLease(core.Duplicate, slot)
 			r.Revision, r.ReplacedEpoch = r.Lease.Epoch, from.Replaced
 			return r, true
 		}
 	}
-	old := s.certificates.byKey[keyed{Identity{c.NS, c.ID}, c.Key}]
+	old := s.certificates.byKey[keyed{core.Identity{NS: c.NS, ID: c.ID}, c.Key}]
 	if old == nil {
 		return Result{}, false
 	}
@@ -186,7 +187,7 @@ func (s *State) repeatedGrant(c *Grant, slot uint32, alive bool) (Result, bool) 
 }
 
 // presentLease returns the result of a command that did not change the live lease in slot.
-func (s *State) presentLease(code Code, slot uint32) Result {
+func (s *State) presentLease(code core.Code, slot uint32) Result {
 	r := s.unchangedResult(code)
 	r.Lease = new(s.leaseCopy(slot))
 	r.RemainingMS = s.timer.remaining(slot)
@@ -198,7 +199,7 @@ func (s *State) presentLease(code Code, slot uint32) Result {
 // took over, or 0.
 func (s *State) addLease(c *Grant, epoch, replaced uint64) *Lease {
 	state := leases.Alive
-	if c.Draining && s.core.Rules >= TxnRules {
+	if c.Draining && s.core.Rules >= core.TxnRules {
 		state = leases.Draining
 	}
 	if c.Spec.Owner != "" { // so c is the copy from resolveTies
@@ -249,16 +250,16 @@ const (
 
 func (c *Patch) rules() uint32 {
 	if c.Person != nil && c.Person.Stamp != (ProfileStamp{}) {
-		return ProfileRules
+		return core.ProfileRules
 	}
 	if c.Person != nil && c.Person.Written != nil {
-		return MetaOrderRules
+		return core.MetaOrderRules
 	}
 	if c.Person != nil {
-		return PeopleRules
+		return core.PeopleRules
 	}
 	if c.Merge != nil || c.Check != nil {
-		return PresenceRules
+		return core.PresenceRules
 	}
 	return 0
 }
@@ -353,16 +354,16 @@ func (*Patch) decode(r *reader, _ commandKind) Command {
 
 func (c *Patch) apply(s *State) Result {
 	if c.Person != nil && s.entry.ownerSteps > ownerSteps {
-		return s.unchangedResult(Busy)
+		return s.unchangedResult(core.Busy)
 	}
 	r := profiles{s}.resolvePatch(c).applyToLease(s)
-	if c.Person == nil || r.Code != OK || r.Lease.Spec.Owner == "" {
+	if c.Person == nil || r.Code != core.OK || r.Lease.Spec.Owner == "" {
 		return r
 	}
 	o := s.owners.Find(c.NS, r.Lease.Spec.Owner)
 	c.Person.Choice.store(s.owners, o, c.ID)
 	s.settleStatus(o)
-	return s.presentLease(OK, r.Lease.Slot)
+	return s.presentLease(core.OK, r.Lease.Slot)
 }
 
 // applyToLease changes some fields of a live lease. That is one event, or none if nothing
@@ -376,19 +377,19 @@ func (c *Patch) applyToLease(s *State) Result {
 	resolved := *c
 	resolved.State, resolved.Check = s.resolveDrain(c, &before)
 	after := resolved.patched(before)
-	if c.Meta != nil && s.core.Rules >= keptHostRules {
+	if c.Meta != nil && s.core.Rules >= core.KeptHostRules {
 		after.Spec.Meta = c.keepHost(before.Spec.Meta, after.Spec.Meta)
 	}
 	s.applyKeptDrain(&after)
 	if c.Merge != nil && len(after.Spec.Meta) > MaxMetaPairs {
-		return s.unchangedResult(TooMuchMeta)
+		return s.unchangedResult(core.TooMuchMeta)
 	}
 	if visible := (memberships{s}).patch(c, &before, &after); !visible {
 		if !sameLease(&before, &after) { // only the order of writes has changed
 			s.core.NextRevision()
 			s.leases.Repack(slot, new(after.Spec.content()))
 		}
-		return s.presentLease(OK, slot)
+		return s.presentLease(core.OK, slot)
 	}
 	s.core.NextRevision()
 	s.rewriteLease(slot, &after)

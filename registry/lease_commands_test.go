@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func TestGrantMakesALease(t *testing.T) {
@@ -34,7 +36,7 @@ func TestTakeOverIsOneEventWithBoth(t *testing.T) {
 	old := b.grant("a")
 	b.beat(old, 4)
 	r, ev := b.applyOne(&Grant{NS: "ns", ID: "a", TTL: 5000, Spec: Spec{Service: "web"}})
-	if r.Code != OK || r.Created || r.ReplacedEpoch != old || r.Lease.Epoch != 2 {
+	if r.Code != core.OK || r.Created || r.ReplacedEpoch != old || r.Lease.Epoch != 2 {
 		t.Errorf("result %+v", r)
 	}
 	want := Certificate{
@@ -44,7 +46,7 @@ func TestTakeOverIsOneEventWithBoth(t *testing.T) {
 	if ev.Type != EventReplaced || ev.Lease.Epoch != 2 || ev.Epoch != 2 || ev.Service != "web" || *ev.Certificate != want {
 		t.Errorf("event %+v, certificate %+v", ev, ev.Certificate)
 	}
-	if got := b.beat(old, 5); got.Code != Superseded || got.Current != 2 {
+	if got := b.beat(old, 5); got.Code != core.Superseded || got.Current != 2 {
 		t.Errorf("a beat of the old epoch: %+v", got)
 	}
 	b.check()
@@ -54,10 +56,10 @@ func TestIfAbsentMeetsTheHolder(t *testing.T) {
 	b := newBench(t)
 	epoch := b.grant("a")
 	r, ev := b.applyOne(&Grant{NS: "ns", ID: "a", TTL: 1, IfAbsent: true})
-	if r.Code != Taken || ev != nil || r.Lease.Epoch != epoch || r.RemainingMS != 10_000 {
+	if r.Code != core.Taken || ev != nil || r.Lease.Epoch != epoch || r.RemainingMS != 10_000 {
 		t.Errorf("result %+v", r)
 	}
-	if r, _ := b.applyOne(&Grant{NS: "other", ID: "a", TTL: 1, IfAbsent: true}); r.Code != OK {
+	if r, _ := b.applyOne(&Grant{NS: "other", ID: "a", TTL: 1, IfAbsent: true}); r.Code != core.OK {
 		t.Errorf("in another namespace: %+v", r)
 	}
 }
@@ -68,23 +70,23 @@ func TestIdempotencyKey(t *testing.T) {
 	first, _ := b.applyOne(keyed("k"))
 	epoch := first.Lease.Epoch
 
-	if r, ev := b.applyOne(keyed("k")); r.Code != Duplicate || ev != nil || r.Lease.Epoch != epoch || r.Created {
+	if r, ev := b.applyOne(keyed("k")); r.Code != core.Duplicate || ev != nil || r.Lease.Epoch != epoch || r.Created {
 		t.Errorf("while it lives: %+v", r)
 	}
-	if r, _ := b.applyOne(&Grant{NS: "ns", ID: "other", TTL: 1000, Key: "k"}); r.Code != OK {
+	if r, _ := b.applyOne(&Grant{NS: "ns", ID: "other", TTL: 1000, Key: "k"}); r.Code != core.OK {
 		t.Errorf("another id: %+v", r)
 	}
 	newer := b.grant("a")
-	if r, _ := b.applyOne(keyed("k")); r.Code != Superseded || r.CurrentEpoch != newer {
+	if r, _ := b.applyOne(keyed("k")); r.Code != core.Superseded || r.CurrentEpoch != newer {
 		t.Errorf("replaced since: %+v", r)
 	}
 	b.applyOne(&Evict{NS: "ns", ID: "a"})
-	if r, _ := b.applyOne(keyed("k")); r.Code != Ended || r.Certificate.Epoch != epoch || r.Certificate.Cause != CauseReplaced {
+	if r, _ := b.applyOne(keyed("k")); r.Code != core.Ended || r.Certificate.Epoch != epoch || r.Certificate.Cause != CauseReplaced {
 		t.Errorf("ended: %+v", r)
 	}
 	b.applyOne(&Serve{Term: 1, ClusterID: "c", Retention: Retention{CertificateMS: 1}})
 	b.entry()
-	if r, _ := b.applyOne(keyed("k")); r.Code != OK || !r.Created {
+	if r, _ := b.applyOne(keyed("k")); r.Code != core.OK || !r.Created {
 		t.Errorf("its certificate forgotten: %+v", r)
 	}
 }
@@ -107,7 +109,7 @@ func TestRepeatedGrantAnswersTheSame(t *testing.T) {
 			b.grant("other")
 			b.applyOne(&Patch{NS: "ns", ID: "a", Epoch: first.Lease.Epoch, Port: new(uint16(80))})
 			again, ev := b.applyOne(keyed)
-			if again.Code != Duplicate || ev != nil || again.Revision != first.Revision || again.ReplacedEpoch != first.ReplacedEpoch {
+			if again.Code != core.Duplicate || ev != nil || again.Revision != first.Revision || again.ReplacedEpoch != first.ReplacedEpoch {
 				t.Errorf("again: %+v, first %+v", again, first)
 			}
 			if spec := again.Lease.Spec; spec.Address != "here" || spec.Port != 80 || !slices.Equal(spec.Tags, []string{"t"}) {
@@ -128,12 +130,12 @@ func TestRenewal(t *testing.T) {
 		{"first", nil, 1, BeatResult{TTL: 10_000, RemainingMS: 10_000}, 0},
 		{"next", []uint64{1}, 2, BeatResult{TTL: 10_000, RemainingMS: 10_000}, 0},
 		{"gap", []uint64{1}, 5, BeatResult{TTL: 10_000, RemainingMS: 10_000}, 3},
-		{"again", []uint64{1, 5}, 5, BeatResult{Code: Duplicate, TTL: 10_000, RemainingMS: 10_000}, 3},
-		{"lower", []uint64{5}, 4, BeatResult{Code: StaleSequence, TTL: 10_000, RemainingMS: 10_000, Current: 5}, 4},
-		{"zero first", nil, 0, BeatResult{Code: StaleSequence, TTL: 10_000, RemainingMS: 10_000}, 0},
+		{"again", []uint64{1, 5}, 5, BeatResult{Code: core.Duplicate, TTL: 10_000, RemainingMS: 10_000}, 3},
+		{"lower", []uint64{5}, 4, BeatResult{Code: core.StaleSequence, TTL: 10_000, RemainingMS: 10_000, Current: 5}, 4},
+		{"zero first", nil, 0, BeatResult{Code: core.StaleSequence, TTL: 10_000, RemainingMS: 10_000}, 0},
 		{"largest jump", []uint64{3}, MaxJump + 3, BeatResult{TTL: 10_000, RemainingMS: 10_000}, 2 + MaxJump - 1},
-		{"too far", []uint64{3}, MaxJump + 4, BeatResult{Code: Jump, TTL: 10_000, RemainingMS: 10_000, Current: 3}, 2},
-		{"beyond everything", []uint64{3}, math.MaxUint64, BeatResult{Code: Jump, TTL: 10_000, RemainingMS: 10_000, Current: 3}, 2},
+		{"too far", []uint64{3}, MaxJump + 4, BeatResult{Code: core.Jump, TTL: 10_000, RemainingMS: 10_000, Current: 3}, 2},
+		{"beyond everything", []uint64{3}, math.MaxUint64, BeatResult{Code: core.Jump, TTL: 10_000, RemainingMS: 10_000, Current: 3}, 2},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			b := newBench(t)
@@ -162,25 +164,25 @@ func TestNamedRenewalOfAnotherEpoch(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		epoch uint64
-		want  Code
+		want  core.Code
 	}{
-		{"the holder's", now, OK},
-		{"an old one", old, Superseded},
-		{"one of another id, newer", other, NotFound},
-		{"one never given", 99, NotFound},
+		{"the holder's", now, core.OK},
+		{"an old one", old, core.Superseded},
+		{"one of another id, newer", other, core.NotFound},
+		{"one never given", 99, core.NotFound},
 	} {
 		if r, _ := b.applyOne(&RenewNamed{"ns", "a", tt.epoch, 1}); r.Code != tt.want || r.Beats[0].Code != tt.want {
 			t.Errorf("%s: %+v", tt.name, r)
 		}
 	}
 	b.applyOne(&Leave{NS: "ns", ID: "a", Epoch: now})
-	if r, _ := b.applyOne(&RenewNamed{"ns", "a", now, 2}); r.Code != Ended || r.Certificate.Epoch != now {
+	if r, _ := b.applyOne(&RenewNamed{"ns", "a", now, 2}); r.Code != core.Ended || r.Certificate.Epoch != now {
 		t.Errorf("after the end: %+v", r)
 	}
-	if r, _ := b.applyOne(&RenewNamed{"ns", "b", now, 2}); r.Code != Superseded && r.Code != NotFound {
+	if r, _ := b.applyOne(&RenewNamed{"ns", "b", now, 2}); r.Code != core.Superseded && r.Code != core.NotFound {
 		t.Errorf("an ended epoch of another id: %+v", r)
 	}
-	if r, _ := b.applyOne(&RenewNamed{"ns", "b", other, MaxJump + 1}); r.Code != Jump || r.CurrentSeq != 0 {
+	if r, _ := b.applyOne(&RenewNamed{"ns", "b", other, MaxJump + 1}); r.Code != core.Jump || r.CurrentSeq != 0 {
 		t.Errorf("too far: %+v", r)
 	}
 }
@@ -189,7 +191,7 @@ func TestLeaveAndEvictAnswerTheSameAgain(t *testing.T) {
 	b := newBench(t)
 	epoch := b.grant("a")
 	left, ev := b.applyOne(&Leave{NS: "ns", ID: "a", Epoch: epoch})
-	if left.Code != OK || left.Certificate.Cause != CauseLeft || ev.Type != EventLeft || ev.Lease != nil || ev.Epoch != epoch {
+	if left.Code != core.OK || left.Certificate.Cause != CauseLeft || ev.Type != EventLeft || ev.Lease != nil || ev.Epoch != epoch {
 		t.Errorf("leave: %+v, event %+v", left, ev)
 	}
 	again := func(c Command, want Result) {
@@ -199,7 +201,7 @@ func TestLeaveAndEvictAnswerTheSameAgain(t *testing.T) {
 		}
 	}
 	again(&Leave{NS: "ns", ID: "a", Epoch: epoch}, left)
-	again(&Evict{NS: "ns", ID: "a"}, Result{Code: Ended, Revision: 2, Certificate: left.Certificate})
+	again(&Evict{NS: "ns", ID: "a"}, Result{Code: core.Ended, Revision: 2, Certificate: left.Certificate})
 	newer := b.grant("a")
 	again(&Leave{NS: "ns", ID: "a", Epoch: epoch}, left)
 	evicted, ev := b.applyOne(&Evict{NS: "ns", ID: "a"})
@@ -207,8 +209,8 @@ func TestLeaveAndEvictAnswerTheSameAgain(t *testing.T) {
 		t.Errorf("evict: %+v", evicted)
 	}
 	again(&Evict{NS: "ns", ID: "a"}, evicted)
-	again(&Leave{NS: "ns", ID: "a", Epoch: newer}, Result{Code: Ended, Revision: b.r.Revision(), Certificate: evicted.Certificate})
-	again(&Evict{NS: "ns", ID: "nobody"}, Result{Code: NotFound, Revision: b.r.Revision()})
+	again(&Leave{NS: "ns", ID: "a", Epoch: newer}, Result{Code: core.Ended, Revision: b.r.Revision(), Certificate: evicted.Certificate})
+	again(&Evict{NS: "ns", ID: "nobody"}, Result{Code: core.NotFound, Revision: b.r.Revision()})
 	b.check()
 }
 
@@ -234,13 +236,13 @@ func TestPatch(t *testing.T) {
 			p := tt.patch
 			p.NS, p.ID, p.Epoch = "ns", "a", 1
 			r, ev := b.applyOne(&p)
-			if r.Code != OK || r.Lease == nil || (ev == nil) != (tt.event == 0) || ev != nil && ev.Type != tt.event {
+			if r.Code != core.OK || r.Lease == nil || (ev == nil) != (tt.event == 0) || ev != nil && ev.Type != tt.event {
 				t.Fatalf("result %+v, event %+v", r, ev)
 			}
 			if ev != nil && (r.Lease.Revision != 2 || r.Revision != 2) || ev == nil && r.Revision != 1 {
 				t.Errorf("revision %d, the lease's %d", r.Revision, r.Lease.Revision)
 			}
-			if again, ev := b.applyOne(&p); again.Code != OK || ev != nil {
+			if again, ev := b.applyOne(&p); again.Code != core.OK || ev != nil {
 				t.Errorf("the same again: %+v", ev)
 			}
 			b.check()
@@ -269,7 +271,7 @@ func TestBurialIsConditional(t *testing.T) {
 	b.beat(renewed, 2)
 	b.applyOne(&Leave{NS: "ns", ID: "left", Epoch: left})
 	b.at.Term = 2
-	if r, ev := b.applyOne(x); r.Code != WrongTerm || ev != nil {
+	if r, ev := b.applyOne(x); r.Code != core.WrongTerm || ev != nil {
 		t.Fatalf("in another term: %+v", r)
 	}
 	b.at.Term = 1
@@ -291,12 +293,12 @@ func TestServeFoundsOnce(t *testing.T) {
 	b := newBench(t)
 	for _, tt := range []struct {
 		serve Serve
-		want  Code
+		want  core.Code
 	}{
-		{Serve{Term: 2, ClusterID: "c"}, WrongTerm},
-		{Serve{Term: 1, ClusterID: "c"}, OK},
-		{Serve{Term: 1, ClusterID: "d"}, ForeignCluster},
-		{Serve{Term: 1, ClusterID: "c"}, OK},
+		{Serve{Term: 2, ClusterID: "c"}, core.WrongTerm},
+		{Serve{Term: 1, ClusterID: "c"}, core.OK},
+		{Serve{Term: 1, ClusterID: "d"}, core.ForeignCluster},
+		{Serve{Term: 1, ClusterID: "c"}, core.OK},
 	} {
 		if r, _ := b.applyOne(&tt.serve); r.Code != tt.want {
 			t.Errorf("%+v: code %d", tt.serve, r.Code)
@@ -323,7 +325,7 @@ func TestCertificatesAreForgotten(t *testing.T) {
 		if _, kept := b.r.CertificateOf(epoch); kept != (i >= 2) {
 			t.Errorf("number %d of 5 is kept: %v", i, kept)
 		}
-		if got := b.beat(epoch, 1).Code; (got == Ended) != (i >= 2) {
+		if got := b.beat(epoch, 1).Code; (got == core.Ended) != (i >= 2) {
 			t.Errorf("a beat of number %d: code %d", i, got)
 		}
 	}

@@ -4,8 +4,9 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // ending says how a lease ends. If the judge has not measured the age of the last renewal,
@@ -28,7 +29,7 @@ type ending struct {
 func (s *State) endLease(slot uint32, how ending) (*Lease, *Certificate) {
 	before := new(s.leaseCopy(slot))
 	c := s.newCertificate(slot, how)
-	c.drained = s.core.Rules >= DrainRules && before.isDrained() && !s.KeepsDrain(before.NS, before.ID) // a kept drain ends with its record
+	c.drained = s.core.Rules >= core.DrainRules && before.isDrained() && !s.KeepsDrain(before.NS, before.ID) // a kept drain ends with its record
 	if before.Spec.IsDevice() {
 		s.noteSighting(before, how.cause)
 	}
@@ -66,7 +67,7 @@ func (s *State) newCertificate(slot uint32, how ending) *certificate {
 	if how.measured {
 		age = uint64(how.ageMS)
 	}
-	if s.core.Rules < renewedAtRules {
+	if s.core.Rules < core.RenewedAtRules {
 		renewed = 0
 	}
 	c := &certificate{
@@ -79,10 +80,10 @@ func (s *State) newCertificate(slot uint32, how ending) *certificate {
 		},
 		key: l.Packed.Origin().Key, ended: s.core.ClusterMS,
 	}
-	if s.core.Rules >= PresenceRules {
+	if s.core.Rules >= core.PresenceRules {
 		c.details, c.port = l.Packed.Details(), l.Port
 	}
-	if s.core.Rules >= FleetRules {
+	if s.core.Rules >= core.FleetRules {
 		c.granted = l.Granted
 	}
 	return c
@@ -99,7 +100,7 @@ type Leave struct {
 
 func (c *Leave) rules() uint32 {
 	if c.Failed {
-		return FailureRules
+		return core.FailureRules
 	}
 	return 0
 }
@@ -177,7 +178,7 @@ func (*Evict) decode(r *reader, kind commandKind) Command {
 func (c *Evict) apply(s *State) Result {
 	if slot, alive := s.leases.FindID(c.NS, c.ID); alive {
 		how := ending{cause: CauseEvicted}
-		if s.core.Rules >= TokenRules {
+		if s.core.Rules >= core.TokenRules {
 			how.evictedBy = c.By
 		}
 		return s.endByCommand(slot, how, EventEvicted)
@@ -185,11 +186,11 @@ func (c *Evict) apply(s *State) Result {
 	old := s.certificates.newest(c.NS, c.ID)
 	switch {
 	case old == nil:
-		return s.unchangedResult(NotFound)
+		return s.unchangedResult(core.NotFound)
 	case old.Cause == CauseEvicted:
 		return Result{Revision: old.Revision, Certificate: &old.Certificate}
 	}
-	r := s.unchangedResult(Ended)
+	r := s.unchangedResult(core.Ended)
 	r.Certificate = &old.Certificate
 	return r
 }
@@ -251,7 +252,7 @@ func (*Expire) decode(r *reader, _ commandKind) Command {
 // nothing if the judge's term has passed.
 func (c *Expire) apply(s *State) Result {
 	if c.Term != s.core.Term || s.unserved {
-		return s.unchangedResult(WrongTerm)
+		return s.unchangedResult(core.WrongTerm)
 	}
 	buried := 0
 	s.entry.events = slices.Grow(s.entry.events, len(c.Burials))
@@ -263,7 +264,7 @@ func (c *Expire) apply(s *State) Result {
 			}
 		}
 	}
-	r := s.unchangedResult(OK)
+	r := s.unchangedResult(core.OK)
 	r.Buried = buried
 	return r
 }

@@ -5,8 +5,9 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // HoldStatus is one hold under which leases are held now.
@@ -94,7 +95,7 @@ func (*Hold) decode(r *reader, _ commandKind) Command {
 // nothing if the judge's term has passed.
 func (c *Hold) apply(s *State) Result {
 	if c.Term != s.core.Term || s.unserved {
-		return s.unchangedResult(WrongTerm)
+		return s.unchangedResult(core.WrongTerm)
 	}
 	held := 0
 	for _, b := range c.Burials {
@@ -102,7 +103,7 @@ func (c *Hold) apply(s *State) Result {
 			held++
 		}
 	}
-	r := s.unchangedResult(OK)
+	r := s.unchangedResult(core.OK)
 	r.Buried = held
 	return r
 }
@@ -170,7 +171,7 @@ func (*Release) decode(r *reader, _ commandKind) Command {
 func (c *Release) apply(s *State) Result {
 	held := s.leases.HeldIn(c.NS, c.Service)
 	s.holds.Release(c.NS, c.Service)
-	r := s.unchangedResult(OK)
+	r := s.unchangedResult(core.OK)
 	r.Buried = held
 	return r
 }

@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/hold"
 )
 
@@ -73,7 +74,7 @@ func TestHoldHoldsAndARenewalReleases(t *testing.T) {
 		t.Errorf("listed: %+v", page.Leases)
 	}
 	r, ev2 := w.applyOne(&Renew{Beats: Beats{}.Append(w.epochs["a"], 1)})
-	if r.Beats[0].Code != OK || r.Revision != before+2 || ev2.Type != EventReleased || ev2.Lease.State != Alive || ev2.Lease.HeldReason != "" || ev2.Lease.Seq != 1 {
+	if r.Beats[0].Code != core.OK || r.Revision != before+2 || ev2.Type != EventReleased || ev2.Lease.State != Alive || ev2.Lease.HeldReason != "" || ev2.Lease.Seq != 1 {
 		t.Fatalf("released: %+v, %+v", r, ev2)
 	}
 	if w.r.Holds(w.r.core.ClusterMS) != nil || len(holdsOf(w.r.State)) != 0 {
@@ -104,7 +105,7 @@ func TestHoldIsConditional(t *testing.T) {
 			c := &Hold{Term: 1, NS: "ns", Service: "web", MaxMS: 60_000, RestMS: 30_000, Burials: []Burial{{Epoch: w.epochs["a"]}}}
 			prepare(w, c)
 			revision := w.r.Revision()
-			if r, ev := w.applyOne(c); r.Buried != 0 || ev != nil || w.r.Revision() != revision || (r.Code == WrongTerm) != (name == "another term") {
+			if r, ev := w.applyOne(c); r.Buried != 0 || ev != nil || w.r.Revision() != revision || (r.Code == core.WrongTerm) != (name == "another term") {
 				t.Errorf("result %+v, event %+v", r, ev)
 			}
 			w.check()
@@ -139,7 +140,7 @@ func TestHeldLeasesEndAsOthersDo(t *testing.T) {
 func TestAHeldIDIsTaken(t *testing.T) {
 	w := newHoldBench(t)
 	w.holdLeases("web", "a")
-	if r, _ := w.applyOne(&Grant{NS: "ns", ID: "a", TTL: 500, IfAbsent: true}); r.Code != Taken || r.Lease.State != Held {
+	if r, _ := w.applyOne(&Grant{NS: "ns", ID: "a", TTL: 500, IfAbsent: true}); r.Code != core.Taken || r.Lease.State != Held {
 		t.Errorf("%+v", r)
 	}
 }
@@ -214,7 +215,7 @@ func TestReleaseEndsAHoldThatRests(t *testing.T) {
 // renewLease renews a held lease.
 func (w *holdBench) renewLease(id string) {
 	w.t.Helper()
-	if r, ev := w.applyOne(&RenewNamed{"ns", id, w.epochs[id], 1}); r.Code != OK || ev.Type != EventReleased {
+	if r, ev := w.applyOne(&RenewNamed{"ns", id, w.epochs[id], 1}); r.Code != core.OK || ev.Type != EventReleased {
 		w.t.Fatalf("renewal of %s: %+v", id, r)
 	}
 }
@@ -240,7 +241,7 @@ func TestReleaseOfOneServiceOfAHeldNamespace(t *testing.T) {
 	if h := holdsOf(w.r.State); len(h) != 1 || h[serviceName{"ns", "web"}] == nil {
 		t.Errorf("holds: %+v", h)
 	}
-	if r, _ := w.applyOne(&Release{"ns", "nothing"}); r.Code != OK || r.Buried != 0 || len(holdsOf(w.r.State)) != 1 {
+	if r, _ := w.applyOne(&Release{"ns", "nothing"}); r.Code != core.OK || r.Buried != 0 || len(holdsOf(w.r.State)) != 1 {
 		t.Errorf("of a service that is not held: %+v", r)
 	}
 	w.check()

@@ -1,6 +1,10 @@
 package registry
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/core"
+)
 
 // Join grants a device and its memberships, which become its children whatever Spec.Parent says.
 // The result is that of the device. Only if its code is OK are the memberships applied, and then
@@ -10,7 +14,7 @@ type Join struct {
 	Rooms  GrantBatch
 }
 
-func (*Join) rules() uint32  { return PeopleRules }
+func (*Join) rules() uint32  { return core.PeopleRules }
 func (*Join) effect() effect { return growsState }
 func (c *Join) size() int    { return c.Device.size() + c.Rooms.size() }
 
@@ -22,7 +26,7 @@ func (*Join) decode(r *reader, _ commandKind) Command { return &Join{r.innerGran
 
 func (c *Join) apply(s *State) Result {
 	r := c.Device.apply(s)
-	if r.Code != OK {
+	if r.Code != core.OK {
 		return r
 	}
 	rooms := GrantBatch{slices.Clone(c.Rooms.Grants)}

@@ -4,8 +4,9 @@ import (
 	"encoding/binary"
 	"math"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // BeatSize is the length of one encoded beat: epoch and seq, big-endian.
@@ -56,7 +57,7 @@ func (*Renew) decode(r *reader, _ commandKind) Command {
 
 // apply renews many leases at once.
 func (c *Renew) apply(s *State) Result {
-	r := s.unchangedResult(OK)
+	r := s.unchangedResult(core.OK)
 	if !s.entry.unheard {
 		r.Beats = s.entry.makeBeatResults(c.Beats.Len())
 	}
@@ -81,7 +82,7 @@ func (s *State) renewBeat(c *Renew, i int, in *namespaceFilter) BeatResult {
 	case !alive:
 		return s.deadEpochBeat(c.NS, epoch)
 	case !in.includes(s.leases.At(slot).Group):
-		return BeatResult{Code: NotFound}
+		return BeatResult{Code: core.NotFound}
 	}
 	return s.applyBeat(slot, seq)
 }
@@ -134,9 +135,9 @@ func (s *State) applyBeat(slot uint32, seq uint64) BeatResult {
 	l := s.leases.At(slot)
 	switch {
 	case l.Born > s.entry.moment: // only in a replay
-		return BeatResult{Code: NotFound}
+		return BeatResult{Code: core.NotFound}
 	case l.IsPinged():
-		return BeatResult{Code: NeedsPing}
+		return BeatResult{Code: core.NeedsPing}
 	case seq > l.Seq && seq-l.Seq <= MaxJump:
 		s.timer.renewLease(slot, l.TTL)
 		s.leases.Renew(l, seq, s.entry.wall)
@@ -145,15 +146,15 @@ func (s *State) applyBeat(slot uint32, seq uint64) BeatResult {
 		}
 		return BeatResult{TTL: l.TTL, RemainingMS: l.TTL, Pending: s.mail.Pending(l.Box)}
 	case seq > l.Seq:
-		return s.beatWithoutEffect(Jump, slot, l.Seq)
+		return s.beatWithoutEffect(core.Jump, slot, l.Seq)
 	case seq == l.Seq && seq > 0:
-		return s.beatWithoutEffect(Duplicate, slot, 0)
+		return s.beatWithoutEffect(core.Duplicate, slot, 0)
 	}
-	return s.beatWithoutEffect(StaleSequence, slot, l.Seq)
+	return s.beatWithoutEffect(core.StaleSequence, slot, l.Seq)
 }
 
 // beatWithoutEffect returns the result of a beat that did not renew its live lease.
-func (s *State) beatWithoutEffect(code Code, slot uint32, current uint64) BeatResult {
+func (s *State) beatWithoutEffect(code core.Code, slot uint32, current uint64) BeatResult {
 	l := s.leases.At(slot)
 	return BeatResult{Code: code, TTL: l.TTL, RemainingMS: s.remainingMS(slot), Pending: s.mail.Pending(l.Box), Current: current}
 }
@@ -168,13 +169,13 @@ func (s *State) remainingMS(slot uint32) uint32 {
 func (s *State) deadEpochBeat(ns string, epoch uint64) BeatResult {
 	c := s.certificates.byEpoch[epoch]
 	if c == nil || ns != "" && c.NS != ns {
-		return BeatResult{Code: NotFound}
+		return BeatResult{Code: core.NotFound}
 	}
 	s.timer.noteRefusal(epoch)
 	if slot, ok := s.leases.FindID(c.NS, c.ID); ok {
-		return BeatResult{Code: Superseded, Current: s.leases.At(slot).Epoch}
+		return BeatResult{Code: core.Superseded, Current: s.leases.At(slot).Epoch}
 	}
-	return BeatResult{Code: Ended}
+	return BeatResult{Code: core.Ended}
 }
 
 // RenewNamed renews the lease of one id. It is used when the proposing node does not
@@ -207,7 +208,7 @@ func (c *RenewNamed) apply(s *State) Result {
 	}
 	b := s.applyBeat(slot, c.Seq)
 	r := s.unchangedResult(b.Code)
-	if b.Code == StaleSequence || b.Code == Jump {
+	if b.Code == core.StaleSequence || b.Code == core.Jump {
 		r.CurrentSeq = b.Current
 	}
 	r.RemainingMS = int64(b.RemainingMS)

@@ -6,6 +6,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Readers run concurrently under a read lock. The race detector checks that.
@@ -178,7 +181,7 @@ func BenchmarkServices(b *testing.B) {
 			e.Commands = append(e.Commands, &Grant{NS: "default", ID: id, TTL: 10_000, Spec: Spec{Service: id}})
 		}
 		r.Apply(Position{Index: r.Index() + 1, Term: 1}, &e, 0)
-		r.Flush(func(Kind, []byte, []byte) {})
+		r.Flush(func(record.Kind, []byte, []byte) {})
 	}
 	after := ""
 	b.ReportAllocs()
@@ -271,7 +274,7 @@ func TestCursorStaysInsideServiceAndOwner(t *testing.T) {
 			r.Apply(Position{Index: r.Index() + 1, Term: 1}, &e, 0)
 		}
 	}
-	r.Apply(Position{Index: 1, Term: 1}, &Entry{Commands: []Command{&SetRules{Level: LatestRules}}}, 0)
+	r.Apply(Position{Index: 1, Term: 1}, &Entry{Commands: []Command{&SetRules{Level: core.LatestRules}}}, 0)
 	grant("device-%d", 1, Spec{Owner: "eve"})
 	device, _ := r.Lease("ns", "device-0")
 	eve := Parent{ID: device.ID, Epoch: device.Epoch}

@@ -4,14 +4,11 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/locks"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
-
-// ErrInconsistent is returned when the records of a durable image are well formed but
-// contradict each other.
-var ErrInconsistent = record.ErrInconsistent
 
 // replay is what a load needs in addition to the state: records that can be used only when
 // all are there, and how far renewals were replayed.
@@ -31,12 +28,12 @@ type replay struct {
 // up to Index change nothing but renewals, and at Index the state has the same content and
 // digest as it had when the image was made. Errors are [ErrMalformed] or
 // [ErrInconsistent].
-func (s *State) Load(kind Kind, key, value []byte) error {
+func (s *State) Load(kind record.Kind, key, value []byte) error {
 	r := newReader(value)
 	if r.Byte() != record.Version {
-		return fmt.Errorf("load record of kind %d: version: %w", kind, ErrMalformed)
+		return fmt.Errorf("load record of kind %d: version: %w", kind, record.ErrMalformed)
 	}
-	if err := s.loadRecord(record.Kind(kind), key, &r); err != nil {
+	if err := s.loadRecord(kind, key, &r); err != nil {
 		return fmt.Errorf("load record of kind %d, key %q: %w", kind, key, err)
 	}
 	return nil
@@ -50,7 +47,7 @@ func (s *State) loadRecord(kind record.Kind, key []byte, r *reader) error {
 		if len(key) == 8 {
 			return s.loadLease(binary.BigEndian.Uint64(key), r)
 		}
-	case record.KindCertificate:
+	case record.KindEndRecord:
 		if len(key) == 8 {
 			return s.certificates.load(binary.BigEndian.Uint64(key), r)
 		}
@@ -61,7 +58,7 @@ func (s *State) loadRecord(kind record.Kind, key []byte, r *reader) error {
 	default:
 		return s.loadTopicRecord(kind, key, r)
 	}
-	return ErrMalformed
+	return record.ErrMalformed
 }
 
 func (s *State) loadNamed(rawKey []byte, r *reader) error {
@@ -111,10 +108,10 @@ func (s *State) Loaded() error {
 func (s *State) settleMeta() error {
 	records := s.leases.LoadedRecords() + s.holds.Len() + len(s.certificates.loading) + len(s.replay.events)
 	if !s.replay.meta && records > 0 {
-		return fmt.Errorf("the meta record is missing: %w", ErrInconsistent)
+		return fmt.Errorf("the meta record is missing: %w", record.ErrInconsistent)
 	}
 	if s.replay.from > s.core.Index {
-		return fmt.Errorf("the renewals (index %d) are newer than the records (index %d): %w", s.replay.from, s.core.Index, ErrInconsistent)
+		return fmt.Errorf("the renewals (index %d) are newer than the records (index %d): %w", s.replay.from, s.core.Index, record.ErrInconsistent)
 	}
 	return nil
 }
@@ -133,7 +130,7 @@ func (s *State) settleHolds() error {
 	}
 	for _, g := range s.leases.Groups() {
 		if g.Held > 0 && s.holds.Of(g.NS(), g.Service) == nil {
-			return fmt.Errorf("service %q has held leases but no hold: %w", g.Service, ErrInconsistent)
+			return fmt.Errorf("service %q has held leases but no hold: %w", g.Service, record.ErrInconsistent)
 		}
 	}
 	return nil
@@ -189,7 +186,7 @@ func (s *State) LoadRenewals(packed []byte) error {
 	case renewalsRules:
 		s.replay.rules = r.Uvarint32()
 	default:
-		return fmt.Errorf("load renewals: version: %w", ErrMalformed)
+		return fmt.Errorf("load renewals: version: %w", record.ErrMalformed)
 	}
 	from, wall := r.Uvarint(), r.Varint()
 	s.leases.LoadRenewals(&r.Reader, wall)
@@ -268,7 +265,7 @@ func (s *State) restart(c Restoration) {
 	s.core.Wall = max(s.core.Wall, c.Wall)
 	s.clusterID = c.ClusterID
 	s.core.Rules = max(s.core.Rules, c.Rules)
-	if s.core.Rules >= originRules {
+	if s.core.Rules >= core.OriginRules {
 		s.origin = s.core.Revision
 	}
 	s.check, s.unserved = checkpoint{}, true
@@ -278,7 +275,7 @@ func (s *State) restart(c Restoration) {
 		s.mail.AbandonCopies(s.leases.At(slot).Box)
 		s.removeLease(slot)
 	})
-	if c.Slots != nil && s.core.Rules >= inheritedSlotRules {
+	if c.Slots != nil && s.core.Rules >= core.InheritedSlotRules {
 		s.locks.Inherit(c.Slots.slots)
 	}
 	s.forgetAllEvents()
@@ -290,7 +287,7 @@ func (s *State) restart(c Restoration) {
 		s.bans.Merge(c.Policy.bans)
 	}
 	s.leases.Restored()
-	if s.core.Rules >= restoredPingRules && !isRecent {
+	if s.core.Rules >= core.RestoredPingRules && !isRecent {
 		s.prolongPinged()
 	}
 }

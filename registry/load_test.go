@@ -7,6 +7,9 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // leaseImage is a flushed state of n leases, and packed renewals of them.
@@ -22,7 +25,7 @@ func leaseImage(t *testing.T, n int) (d *disk, renewals []byte) {
 }
 
 func leaseName(epoch uint64) string {
-	return string(binary.BigEndian.AppendUint64([]byte{byte(KindLease)}, epoch))
+	return string(binary.BigEndian.AppendUint64([]byte{byte(record.KindLease)}, epoch))
 }
 
 // TestLoadRefusesLeases: a load refuses two leases of an id, a lease of epoch 0, and a
@@ -35,14 +38,14 @@ func TestLoadRefusesLeases(t *testing.T) {
 	for what, name := range map[string]string{"an id twice": leaseName(9), "epoch 0": leaseName(0)} {
 		again, _ := leaseImage(t, 3)
 		again.records[name] = again.records[leaseName(2)]
-		if _, err := again.load(); !errors.Is(err, ErrInconsistent) {
-			t.Errorf("%s: %v, want %v", what, err, ErrInconsistent)
+		if _, err := again.load(); !errors.Is(err, record.ErrInconsistent) {
+			t.Errorf("%s: %v, want %v", what, err, record.ErrInconsistent)
 		}
 	}
 	late := newState()
 	for name, value := range d.records {
 		if name != leaseName(2) {
-			if err := late.Load(Kind(name[0]), []byte(name[1:]), value); err != nil {
+			if err := late.Load(record.Kind(name[0]), []byte(name[1:]), value); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -50,11 +53,11 @@ func TestLoadRefusesLeases(t *testing.T) {
 	if err := late.LoadRenewals(renewals); err != nil {
 		t.Fatal(err)
 	}
-	if err := late.Load(KindLease, []byte(leaseName(2)[1:]), d.records[leaseName(2)]); err != nil {
+	if err := late.Load(record.KindLease, []byte(leaseName(2)[1:]), d.records[leaseName(2)]); err != nil {
 		t.Fatal(err)
 	}
-	if err := late.Loaded(); !errors.Is(err, ErrInconsistent) {
-		t.Errorf("a lease after the renewals: %v, want %v", err, ErrInconsistent)
+	if err := late.Loaded(); !errors.Is(err, record.ErrInconsistent) {
+		t.Errorf("a lease after the renewals: %v, want %v", err, record.ErrInconsistent)
 	}
 }
 
@@ -62,7 +65,7 @@ func TestLoadRefusesLeases(t *testing.T) {
 func (d *disk) loaded() (*Replica, error) {
 	r := NewReplica("n1")
 	for name, value := range d.records {
-		if err := r.Load(Kind(name[0]), []byte(name[1:]), value); err != nil {
+		if err := r.Load(record.Kind(name[0]), []byte(name[1:]), value); err != nil {
 			return nil, err
 		}
 	}
@@ -151,10 +154,10 @@ func TestRestartGivesNothingAgain(t *testing.T) {
 	for range 2 {
 		own := b.r.Revision()
 		b.restart(backup, Restoration{Revision: own + 1, ClusterID: "c"})
-		if got := b.beat(first, 9); got.Code != OK {
+		if got := b.beat(first, 9); got.Code != core.OK {
 			t.Fatalf("a's own epoch is refused: %+v", got)
 		}
-		if got := b.beat(lost, 9); got.Code != NotFound {
+		if got := b.beat(lost, 9); got.Code != core.NotFound {
 			t.Fatalf("an epoch of after the backup: %+v", got)
 		}
 		b.reads(0, 1, 2)
@@ -207,10 +210,10 @@ func TestRestartVoidsTheJudgements(t *testing.T) {
 	disk.renewals = b.r.Renewals()
 	expire := &Expire{Term: 1, Burials: []Burial{{Epoch: epoch}}}
 	for range 2 { // after the entry, and after another start of the process
-		if r, _ := b.applyOne(expire); r.Code != WrongTerm || b.r.Len() != 1 {
+		if r, _ := b.applyOne(expire); r.Code != core.WrongTerm || b.r.Len() != 1 {
 			t.Fatalf("an old judgement: %+v", r)
 		}
-		if r, _ := b.applyOne(&Hold{Term: 1, NS: "ns", MaxMS: 1, RestMS: 1, Burials: expire.Burials}); r.Code != WrongTerm {
+		if r, _ := b.applyOne(&Hold{Term: 1, NS: "ns", MaxMS: 1, RestMS: 1, Burials: expire.Burials}); r.Code != core.WrongTerm {
 			t.Fatalf("an old hold: %+v", r)
 		}
 		var err error

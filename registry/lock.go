@@ -1,6 +1,9 @@
 package registry
 
-import "github.com/rollcall/rollcall/registry/internal/locks"
+import (
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/internal/locks"
+)
 
 // LockName returns the lock for which an id can contend: the id up to its last colon.
 func LockName(id string) string { return locks.Name(id) }
@@ -81,11 +84,11 @@ func (s *State) Turn(ns, id string, epoch uint64) Result {
 	}
 	switch c := s.locks.Contender(epoch); {
 	case c == nil:
-		return s.unchangedResult(NoLock)
+		return s.unchangedResult(core.NoLock)
 	case c.Waits():
-		return s.unchangedResult(Locked)
+		return s.unchangedResult(core.Locked)
 	}
-	return s.unchangedResult(OK)
+	return s.unchangedResult(core.OK)
 }
 
 // OccupiedSlots are the held and blocked slots of all locks. Their holders may still be working

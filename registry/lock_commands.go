@@ -3,8 +3,9 @@ package registry
 import (
 	"encoding/binary"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/locks"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // MaxLockLimit is the most holders that a lock can have, 1,000. It bounds the work of a handover.
@@ -24,7 +25,7 @@ type Contend struct {
 	Try bool
 }
 
-func (c *Contend) rules() uint32 { return max(LockRules, c.Grant.rules()) }
+func (c *Contend) rules() uint32 { return max(core.LockRules, c.Grant.rules()) }
 func (*Contend) effect() effect  { return growsState }
 func (c *Contend) size() int     { return commandOverhead + c.Grant.size() }
 
@@ -40,7 +41,7 @@ func (*Contend) decode(r *reader, _ commandKind) Command {
 func (c *Contend) apply(s *State) Result {
 	g := c.Grant
 	g.IfAbsent, g.Spec.Service, g.Spec.Parent, g.Spec.OnClose = true, "", Parent{}, OnClose{}
-	g.Spec.Contends = s.core.Rules >= contenderRules
+	g.Spec.Contends = s.core.Rules >= core.ContenderRules
 	l, limit := s.locks.Find(g.NS, LockName(g.ID)), min(max(c.Limit, 1), MaxLockLimit)
 	if slot, alive := s.leases.FindID(g.NS, g.ID); c.Try && !alive && !l.HasFreeSlot(limit) {
 		if r, repeated := s.repeatedGrant(&g, slot, false); repeated {
@@ -48,13 +49,13 @@ func (c *Contend) apply(s *State) Result {
 		}
 		if len(l.Holders) == 0 {
 			b := l.Blocked[0]
-			return Result{Code: Locked, Revision: s.core.Revision, CurrentEpoch: b.Epoch, RemainingMS: int64(b.Until - min(b.Until, s.core.ClusterMS))}
+			return Result{Code: core.Locked, Revision: s.core.Revision, CurrentEpoch: b.Epoch, RemainingMS: int64(b.Until - min(b.Until, s.core.ClusterMS))}
 		}
 		slot, _ = s.leases.FindEpoch(l.Holders[0].Epoch)
-		return s.presentLease(Locked, slot)
+		return s.presentLease(core.Locked, slot)
 	}
 	r := s.grantLease(&g, true)
-	if r.Code == OK {
+	if r.Code == core.OK {
 		s.markContender(r.Lease.Epoch)
 		s.locks.Join(l, r.Lease.Epoch, limit)
 	}

@@ -6,20 +6,22 @@ import (
 	"slices"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // modelSlot is a contender or a blocked slot. The model keeps no queues: it computes them.
 type modelSlot struct {
-	Identity // of the lease
-	epoch    uint64
-	limit    uint32
-	until    uint64 // of a blocked slot
+	core.Identity // of the lease
+	epoch         uint64
+	limit         uint32
+	until         uint64 // of a blocked slot
 }
 
 // lock returns the epochs of the holders, waiters and blocked slots of the lock of an id, and
 // whether a newcomer with that limit would hold it at once.
-func (m *model) lock(who Identity, limit uint32) (holders, waiters, blocked []uint64, free bool) {
-	same := func(o Identity) bool { return o.NS == who.NS && LockName(o.ID) == LockName(who.ID) }
+func (m *model) lock(who core.Identity, limit uint32) (holders, waiters, blocked []uint64, free bool) {
+	same := func(o core.Identity) bool { return o.NS == who.NS && LockName(o.ID) == LockName(who.ID) }
 	capacity := MaxLockLimit
 	for _, b := range m.blocked {
 		if same(b.Identity) {
@@ -42,14 +44,16 @@ func (m *model) lock(who Identity, limit uint32) (holders, waiters, blocked []ui
 }
 
 func (m *model) contend(c *Contend) answer {
-	if m.rules < LockRules {
-		return m.say(RulesTooOld)
+	if m.rules < core.LockRules {
+		return m.say(core.RulesTooOld)
 	}
-	g, who := c.Grant, Identity{c.Grant.NS, c.Grant.ID}
-	g.IfAbsent, g.Spec.Service, g.Spec.Contends = true, "", m.rules >= contenderRules
-	repeated := slices.ContainsFunc(m.ended, func(e modelEnd) bool { return g.Key != "" && e.key == g.Key && who == Identity{e.NS, e.ID} })
+	g, who := c.Grant, core.Identity{NS: c.Grant.NS, ID: c.Grant.ID}
+	g.IfAbsent, g.Spec.Service, g.Spec.Contends = true, "", m.rules >= core.ContenderRules
+	repeated := slices.ContainsFunc(m.ended, func(e modelEnd) bool {
+		return g.Key != "" && e.key == g.Key && who == core.Identity{NS: e.NS, ID: e.ID}
+	})
 	if holders, _, blocked, free := m.lock(who, c.Limit); c.Try && !free && !repeated && m.leases[who] == nil {
-		a := m.say(Locked)
+		a := m.say(core.Locked)
 		if len(holders) > 0 {
 			a.epoch = holders[0]
 		} else {
@@ -58,7 +62,7 @@ func (m *model) contend(c *Contend) answer {
 		return a
 	}
 	a := m.grant(&g)
-	if a.code == OK {
+	if a.code == core.OK {
 		m.contenders[a.epoch] = &modelSlot{Identity: who, epoch: a.epoch, limit: c.Limit}
 	}
 	return a
@@ -66,7 +70,7 @@ func (m *model) contend(c *Contend) answer {
 
 // endContender takes a lease out of its lock, if it has one.
 func (m *model) endContender(l *modelLease, cause Cause) {
-	holders, _, _, _ := m.lock(Identity{l.NS, l.ID}, 1)
+	holders, _, _, _ := m.lock(core.Identity{NS: l.NS, ID: l.ID}, 1)
 	if c := m.contenders[l.Epoch]; slices.Contains(holders, l.Epoch) && cause != CauseLeft && cause != CauseExpired {
 		c.until = m.time + uint64(l.TTL+min(100, l.TTL/10))
 		m.blocked = append(m.blocked, c)
@@ -75,7 +79,7 @@ func (m *model) endContender(l *modelLease, cause Cause) {
 }
 
 // releaseBlocked frees the blocked slot of an epoch, and reports whether there was one.
-func (m *model) releaseBlocked(who Identity, epoch uint64) bool {
+func (m *model) releaseBlocked(who core.Identity, epoch uint64) bool {
 	i := slices.IndexFunc(m.blocked, func(b *modelSlot) bool { return b.Identity == who && b.epoch == epoch })
 	if i >= 0 {
 		m.blocked = slices.Delete(m.blocked, i, i+1)
@@ -93,7 +97,7 @@ func (m *model) unblock() {
 }
 
 func compareLock(t *rapid.T, s *State, m *model) {
-	who := Identity{someNS.Draw(t, "lock ns"), someID.Draw(t, "lock id")}
+	who := core.Identity{NS: someNS.Draw(t, "lock ns"), ID: someID.Draw(t, "lock id")}
 	l := s.Lock(who.NS, LockName(who.ID), 100)
 	var got [3][]uint64
 	for i, leases := range [][]Lease{l.Holders, l.Waiters} {

@@ -3,6 +3,8 @@ package registry
 import (
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // restore replaces the state with a backup, and checks that its image loads as the same state.
@@ -22,7 +24,7 @@ func (b *bench) wantStored(d *disk) {
 }
 
 func TestRestoreBlocksTheSlotsOfTheReplacedState(t *testing.T) {
-	for level, want := range map[uint32]string{LockRules: "new | |", inheritedSlotRules: "| new | a"} {
+	for level, want := range map[uint32]string{core.LockRules: "new | |", core.InheritedSlotRules: "| new | a"} {
 		b := newBenchAt(t, &SetRules{Level: level})
 		backup := b.saved()
 		b.contend(1, "a", "waiter")
@@ -35,7 +37,7 @@ func TestRestoreBlocksTheSlotsOfTheReplacedState(t *testing.T) {
 // Every entry of the bench takes a second.
 func TestInheritedSlotsKeepTheirRemainingTime(t *testing.T) {
 	for _, backupTime := range []time.Duration{0, 2 * time.Hour} {
-		other, b := newLockBench(t), newBenchAt(t, &SetRules{Level: inheritedSlotRules})
+		other, b := newLockBench(t), newBenchAt(t, &SetRules{Level: core.InheritedSlotRules})
 		other.passTime(backupTime)
 		b.passTime(time.Hour)
 		b.contend(2, "evicted", "holder")
@@ -54,7 +56,7 @@ func TestInheritedSlotsKeepTheirRemainingTime(t *testing.T) {
 }
 
 func TestSlotOfBothStatesCountsOnceUntilItsRelease(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: inheritedSlotRules})
+	b := newBenchAt(t, &SetRules{Level: core.InheritedSlotRules})
 	first := b.contend(4, "a", "b")
 	b.entry(&Evict{NS: "ns", ID: "job:b"})
 	backup := b.saved()
@@ -70,7 +72,7 @@ func TestSlotOfBothStatesCountsOnceUntilItsRelease(t *testing.T) {
 }
 
 func TestHoldersOfTwoClustersMayShareAnEpoch(t *testing.T) {
-	other, b := newLockBench(t), newBenchAt(t, &SetRules{Level: inheritedSlotRules})
+	other, b := newLockBench(t), newBenchAt(t, &SetRules{Level: core.InheritedSlotRules})
 	if other.contend(1, "theirs") != b.contend(1, "ours") {
 		t.Fatal("the epochs differ")
 	}

@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
-func newLockBench(t testing.TB) *bench { return newBenchAt(t, &SetRules{Level: LockRules}) }
+func newLockBench(t testing.TB) *bench { return newBenchAt(t, &SetRules{Level: core.LockRules}) }
 
 func newContend(suffix string, limit uint32) *Contend {
 	return &Contend{Grant: Grant{NS: "ns", ID: "job:" + suffix, TTL: 10_000}, Limit: limit}
@@ -21,7 +23,7 @@ func newContend(suffix string, limit uint32) *Contend {
 func (b *bench) contend(limit uint32, suffixes ...string) uint64 {
 	b.t.Helper()
 	for _, suffix := range suffixes {
-		b.wantCode(OK, newContend(suffix, limit))
+		b.wantCode(core.OK, newContend(suffix, limit))
 	}
 	first, _ := b.r.Lease("ns", "job:"+suffixes[0])
 	return first.Epoch
@@ -63,11 +65,11 @@ func TestLockPassesInOrderOnReleaseAndExpiry(t *testing.T) {
 	if !b.r.HasLongQueue("ns", "job") || b.r.HasLongQueue("ns", "unused") {
 		t.Error("only a lock with more waiters than holders has a long queue")
 	}
-	if holds, waits := b.r.Turn("ns", "job:z", first), b.r.Turn("ns", "job:y", first+1); holds.Code != OK || waits.Code != Locked {
+	if holds, waits := b.r.Turn("ns", "job:z", first), b.r.Turn("ns", "job:y", first+1); holds.Code != core.OK || waits.Code != core.Locked {
 		t.Errorf("the turns are %d and %d", holds.Code, waits.Code)
 	}
 	out := b.entry(&Leave{NS: "ns", ID: "job:z", Epoch: first})
-	if want := []Identity{{"ns", "job:z"}, {"ns", "job:y"}, {"ns", "job"}}; !slices.Equal(out.Locks, want) {
+	if want := []core.Identity{{NS: "ns", ID: "job:z"}, {NS: "ns", ID: "job:y"}, {NS: "ns", ID: "job"}}; !slices.Equal(out.Locks, want) {
 		t.Errorf("the handover wakes %v, want %v", out.Locks, want)
 	}
 	b.wantLock("y | x |")
@@ -92,7 +94,7 @@ func TestSlotStaysBlockedUnlessItsHolderHasStopped(t *testing.T) {
 			b.wantLock("| | a")
 			try := newContend("b", 1)
 			try.Try = true
-			b.wantCode(Locked, try)
+			b.wantCode(core.Locked, try)
 			b.contend(5, "b") // two of the ten seconds have passed
 			b.reload()
 			b.passTime(7 * time.Second) // and one more for its entry
@@ -113,7 +115,7 @@ func TestEvictedHolderFreesItsSlotByLeaving(t *testing.T) {
 	first := b.contend(1, "a", "b")
 	b.entry(&Evict{NS: "ns", ID: "job:a"}, &Leave{NS: "ns", ID: "job:a", Epoch: first + 5}, &Leave{NS: "ns", ID: "job:x", Epoch: first}, &Txn{Then: []Command{&Leave{NS: "ns", ID: "job:a", Epoch: first}}})
 	b.wantLock("| b | a")
-	b.wantCode(OK, &Leave{NS: "ns", ID: "job:a", Epoch: first})
+	b.wantCode(core.OK, &Leave{NS: "ns", ID: "job:a", Epoch: first})
 	b.wantLock("b | |")
 }
 
@@ -126,7 +128,7 @@ func TestRestoreEndsContendersAndBlocksTheirSlots(t *testing.T) {
 	b.entry(slow, &Evict{NS: "ns", ID: "job:b"})
 	d := b.saved()
 	b.restart(d, Restoration{ClusterID: "c"})
-	if r := b.beat(first+2, 1); r.Code != NotFound || b.r.Len() > 0 {
+	if r := b.beat(first+2, 1); r.Code != core.NotFound || b.r.Len() > 0 {
 		t.Errorf("a contender came back: %+v", r)
 	}
 	b.contend(2, "new")
@@ -164,17 +166,17 @@ func TestContendIsIdempotentAndTakesNoIDOver(t *testing.T) {
 	b := newLockBench(t)
 	try := newContend("a", 1)
 	try.Try, try.Grant.Key = true, "key"
-	b.wantCode(OK, try)
-	b.wantCode(Duplicate, try)
-	b.wantCode(Taken, newContend("a", 1))
+	b.wantCode(core.OK, try)
+	b.wantCode(core.Duplicate, try)
+	b.wantCode(core.Taken, newContend("a", 1))
 	b.contend(1, "b")
 	b.entry(&Leave{NS: "ns", ID: "job:a", Epoch: 1})
-	b.wantCode(Ended, try)
+	b.wantCode(core.Ended, try)
 	b.wantLock("b | |")
-	if plain := b.grant("job:plain"); b.r.Turn("ns", "job:plain", plain).Code != NoLock {
+	if plain := b.grant("job:plain"); b.r.Turn("ns", "job:plain", plain).Code != core.NoLock {
 		t.Error("a plain lease has a turn")
 	}
-	newBenchAt(t, &SetRules{Level: LockRules - 1}).wantCode(RulesTooOld, try)
+	newBenchAt(t, &SetRules{Level: core.LockRules - 1}).wantCode(core.RulesTooOld, try)
 }
 
 func TestBlockedSlotsCountAgainstQuotas(t *testing.T) {
@@ -182,10 +184,10 @@ func TestBlockedSlotsCountAgainstQuotas(t *testing.T) {
 	b.entry(&SetQuotas{Quotas{Leases: 1}}, &LimitNamespaces{Max: 1})
 	b.contend(1, "a")
 	b.entry(&Evict{NS: "ns", ID: "job:a"})
-	b.wantCode(OverQuota, newContend("b", 1))
-	b.wantCode(OverQuota, &Grant{NS: "other", ID: "x", TTL: 500})
+	b.wantCode(core.OverQuota, newContend("b", 1))
+	b.wantCode(core.OverQuota, &Grant{NS: "other", ID: "x", TTL: 500})
 	b.passTime(10 * time.Second)
-	b.wantCode(OK, newContend("b", 1))
+	b.wantCode(core.OK, newContend("b", 1))
 }
 
 func TestContendersAreNeverHeld(t *testing.T) {
@@ -224,7 +226,7 @@ func TestLocksExcludeAndSurviveRestarts(t *testing.T) {
 			before := b.r.Lock("ns", "job", 100)
 			command := drawLockCommand(rt, b.r.State)
 			out := b.entry(command)
-			if c, ok := command.(*Contend); ok && out.Results[0].Code == OK {
+			if c, ok := command.(*Contend); ok && out.Results[0].Code == core.OK {
 				limits[out.Results[0].Lease.Epoch] = c.Limit
 			}
 			if c, ok := command.(*Leave); ok {

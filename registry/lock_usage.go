@@ -1,6 +1,9 @@
 package registry
 
-import "github.com/rollcall/rollcall/registry/internal/locks"
+import (
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/internal/locks"
+)
 
 // LockUsage counts the slots and waiters of a lock, for metrics.
 type LockUsage struct {
@@ -11,7 +14,7 @@ type LockUsage struct {
 
 // LockUsage returns the counts of a lock, and the ids of at most that many holders. Unlike Lock,
 // it copies no lease.
-func (s *State) LockUsage(name Identity, holders int) LockUsage {
+func (s *State) LockUsage(name core.Identity, holders int) LockUsage {
 	l := s.locks.Find(name.NS, name.ID)
 	u := LockUsage{Holders: len(l.Holders), Waiters: l.Waiting(), Blocked: len(l.Blocked), Regular: l.IsRegular()}
 	for _, c := range l.Holders[:min(holders, len(l.Holders))] {
@@ -26,25 +29,25 @@ func (s *State) CountLocks() int { return s.locks.CountRegular() }
 
 // LockTrace names a lock in use.
 type LockTrace struct {
-	Name  Identity
+	Name  core.Identity
 	Epoch uint64 // of its first holder, or else of its first blocked slot
 }
 
 // LocksInUse returns the locks of the wanted namespaces, as CountLocks counts them. It skips any other
 // namespace in one step.
 func (s *State) LocksInUse(wanted func(ns string) bool) (found []LockTrace) {
-	for next := new(Identity); next != nil; {
+	for next := new(core.Identity); next != nil; {
 		from := next
 		next = nil
 		s.locks.Ascend(from.NS, from.ID, func(l *locks.Lock) bool {
 			switch {
 			case !wanted(l.NS):
-				next = &Identity{NS: l.NS + "\x00"}
+				next = &core.Identity{NS: l.NS + "\x00"}
 			case !l.IsRegular():
 			case len(l.Holders) > 0:
-				found = append(found, LockTrace{Identity(l.Identity), l.Holders[0].Epoch})
+				found = append(found, LockTrace{l.Identity, l.Holders[0].Epoch})
 			default:
-				found = append(found, LockTrace{Identity(l.Identity), l.Blocked[0].Epoch})
+				found = append(found, LockTrace{l.Identity, l.Blocked[0].Epoch})
 			}
 			return next == nil
 		})

@@ -3,12 +3,10 @@ package registry
 import (
 	"cmp"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/mail"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
-
-// Identity names an id of a namespace.
-type Identity struct{ NS, ID string }
 
 // MessageID is the UUID of a message, unique within its mailbox.
 type MessageID [16]byte
@@ -36,7 +34,7 @@ const (
 
 var messageStateNames = [...]string{"", "pending", "dead", "acked", "expired"}
 
-func (s MessageState) String() string { return nameOf(messageStateNames[:], s) }
+func (s MessageState) String() string { return core.NameOf(messageStateNames[:], s) }
 
 // Message is what the registry knows of a message, for readers.
 type Message struct {
@@ -164,9 +162,9 @@ func (s *State) Message(ns, id string, message MessageID) (Message, bool) {
 
 // OwnerMessage is Message for a message to an owner, and also returns its mailbox. That is the device's
 // for a dead letter that was requeued.
-func (s *State) OwnerMessage(ns, owner string, message MessageID) (Message, Identity, bool) {
+func (s *State) OwnerMessage(ns, owner string, message MessageID) (Message, core.Identity, bool) {
 	m, id, known := s.mail.OwnerMessage(ns, owner, mail.MessageID(message))
-	return newMessage(m), Identity{NS: ns, ID: id}, known
+	return newMessage(m), core.Identity{NS: ns, ID: id}, known
 }
 
 // DeadLetters returns the dead letters after an offset, in the order of their offsets.
@@ -207,8 +205,8 @@ func (s *State) WaitingIn(ns string) int { return s.mail.WaitingIn(ns) }
 // Record returns the record of a body or a reason that no Flush has passed on yet. For a
 // reason that was deleted it returns nil and true, although the durable image may still have
 // one. The returned bytes never change.
-func (s *State) Record(kind Kind, key []byte) (value []byte, known bool) {
-	return s.mail.Unflushed(record.Kind(kind), key)
+func (s *State) Record(kind record.Kind, key []byte) (value []byte, known bool) {
+	return s.mail.Unflushed(kind, key)
 }
 
 // DecodeBody decodes a record of KindBody. Data aliases it. The error is [ErrMalformed].

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/internal/tools/testenv"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // fillMail sends n messages to each of some mailboxes, in entries of a thousand.
@@ -21,10 +23,10 @@ func fillMail(t testing.TB, r *Replica, mailboxes, n, size int) {
 				})
 			}
 			out := r.Apply(Position{Index: r.Index() + 1, Term: 1}, &e, 0)
-			if last := out.Results[len(out.Results)-1]; last.Code != OK {
+			if last := out.Results[len(out.Results)-1]; last.Code != core.OK {
 				t.Fatalf("message %d of mailbox %d: code %d", i, box, last.Code)
 			}
-			r.Flush(func(Kind, []byte, []byte) {})
+			r.Flush(func(record.Kind, []byte, []byte) {})
 		}
 	}
 }
@@ -62,7 +64,7 @@ func BenchmarkApplySend(b *testing.B) {
 				l.flush()
 				b.StartTimer()
 			}
-			if c := l.apply(sends[i%mailRound]).Results[0].Code; c != OK {
+			if c := l.apply(sends[i%mailRound]).Results[0].Code; c != core.OK {
 				b.Fatalf("message %d: code %d", i, c)
 			}
 		}

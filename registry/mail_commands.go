@@ -3,8 +3,9 @@ package registry
 import (
 	"encoding/binary"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/mail"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Send puts a message at the end of an id's mailbox. The same id again, for as
@@ -39,7 +40,7 @@ func (c *Send) encode(dst []byte) []byte {
 // messageRules returns the rules level of a message that needs the given one without its options.
 func messageRules(level uint32, sender string, strict bool, after MessageID) uint32 {
 	if strict || after != (MessageID{}) {
-		return StrictRules
+		return core.StrictRules
 	}
 	return rulesWithSender(level, sender)
 }
@@ -125,7 +126,7 @@ func (s *State) checkEpoch(ns, id string, epoch uint64) (Result, bool) {
 	}
 	s.noteRefusal(ns, id, epoch)
 	if alive {
-		r := s.unchangedResult(Superseded)
+		r := s.unchangedResult(core.Superseded)
 		r.CurrentEpoch = s.leases.At(slot).Epoch
 		return r, true
 	}
@@ -134,9 +135,9 @@ func (s *State) checkEpoch(ns, id string, epoch uint64) (Result, bool) {
 		c = s.certificates.newest(ns, id)
 	}
 	if c == nil {
-		return s.unchangedResult(NotFound), true
+		return s.unchangedResult(core.NotFound), true
 	}
-	r := s.unchangedResult(Ended)
+	r := s.unchangedResult(core.Ended)
 	r.Certificate = &c.Certificate
 	return r, true
 }
@@ -151,7 +152,7 @@ type Redeliver struct {
 	Deliveries []Delivery
 }
 
-func (*Redeliver) rules() uint32  { return RedeliveryRules }
+func (*Redeliver) rules() uint32  { return core.RedeliveryRules }
 func (*Redeliver) effect() effect { return changesRecords }
 func (c *Redeliver) size() int    { return namedSize(c.NS, c.ID) + deliverySize*len(c.Deliveries) }
 
@@ -175,7 +176,7 @@ func (c *Redeliver) apply(s *State) Result {
 	for _, d := range c.Deliveries {
 		s.mail.Redeliver(c.NS, c.ID, mail.Delivery(d))
 	}
-	return s.unchangedResult(OK)
+	return s.unchangedResult(core.OK)
 }
 
 // Delivery identifies a message as a reader saw it. It matches nothing once the message was
@@ -198,29 +199,14 @@ func (s *State) Redelivery(ns, id string, messages []Message) *Redeliver {
 			deliveries = append(deliveries, d)
 		}
 	}
-	if deliveries == nil || s.core.Rules < RedeliveryRules {
+	if deliveries == nil || s.core.Rules < core.RedeliveryRules {
 		return nil
 	}
 	return &Redeliver{NS: ns, ID: id, Deliveries: deliveries}
 }
 
-var mailCodes = [...]Code{
-	mail.OK:                OK,
-	mail.Duplicate:         Duplicate,
-	mail.NoMessage:         NoMessage,
-	mail.BeyondEnd:         BeyondEnd,
-	mail.MailboxFull:       MailboxFull,
-	mail.OverQuota:         OverQuota,
-	mail.SenderFull:        SenderFull,
-	mail.TooManyRecipients: TooManyRecipients,
-	mail.Busy:              Busy,
-	mail.OwnerMailFull:     OwnerMailFull,
-	mail.OwnerWaitingFull:  OwnerWaitingFull,
-	mail.OwnerMailTooLarge: OwnerMailTooLarge,
-}
-
 func newMailResult(r mail.Result) Result {
-	result := Result{Code: mailCodes[r.Code], Revision: r.Revision}
+	result := Result{Code: r.Code, Revision: r.Revision}
 	if r.Accepted() {
 		result.Mail = &MailResult{Acked: r.Acked, Nacked: r.Nacked, Dead: r.Dead, Pending: r.Pending}
 		result.Mail.Message.set(&r.Message)

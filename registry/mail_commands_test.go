@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func messageID(n int) (id MessageID) {
@@ -31,7 +33,7 @@ func newSend(n int) *Send {
 func (b *bench) send(c *Send) Message {
 	b.t.Helper()
 	r, _ := b.applyOne(c)
-	if r.Code != OK {
+	if r.Code != core.OK {
 		b.t.Fatalf("send: code %d", r.Code)
 	}
 	return r.Mail.Message
@@ -54,7 +56,7 @@ func (b *bench) limits(l MailLimits) {
 func (b *bench) nack(numbers ...int) MailResult {
 	b.t.Helper()
 	r, _ := b.applyOne(&Nack{NS: "ns", ID: "m", Messages: messageIDs(numbers...), Reason: "busy"})
-	if r.Code != OK {
+	if r.Code != core.OK {
 		b.t.Fatalf("nack: code %d", r.Code)
 	}
 	return *r.Mail
@@ -62,7 +64,7 @@ func (b *bench) nack(numbers ...int) MailResult {
 
 func (b *bench) ack(numbers ...int) {
 	b.t.Helper()
-	if r, _ := b.applyOne(&Ack{NS: "ns", ID: "m", Messages: messageIDs(numbers...)}); r.Code != OK {
+	if r, _ := b.applyOne(&Ack{NS: "ns", ID: "m", Messages: messageIDs(numbers...)}); r.Code != core.OK {
 		b.t.Fatalf("ack: code %d", r.Code)
 	}
 }
@@ -96,11 +98,11 @@ func TestSend(t *testing.T) {
 	out := b.entry(newSend(1), newSend(2))
 	for i, r := range out.Results {
 		want := Message{ID: messageID(i + 1), Offset: uint64(i) + 1, State: MessagePending, Size: 10, Key: newBodyKey(1, uint64(i)+1)}
-		if r.Code != OK || r.Revision != uint64(i)+1 || r.Mail.Message != want || r.Mail.Pending != i+1 {
+		if r.Code != core.OK || r.Revision != uint64(i)+1 || r.Mail.Message != want || r.Mail.Pending != i+1 {
 			t.Errorf("send %d: %+v, %+v", i+1, r, r.Mail)
 		}
 	}
-	if !slices.Equal(out.Mail, []Identity{{"ns", "m"}}) || len(out.Events) != 0 || out.Revision != 2 {
+	if !slices.Equal(out.Mail, []core.Identity{{NS: "ns", ID: "m"}}) || len(out.Events) != 0 || out.Revision != 2 {
 		t.Errorf("outcome %+v", out)
 	}
 	box := b.r.Mailbox("ns", "m", b.r.core.ClusterMS+5)
@@ -133,7 +135,7 @@ func TestSendAgainHasOneEffect(t *testing.T) {
 			before := b.r.Revision()
 			out := b.entry(newSend(1))
 			r := out.Results[0]
-			if r.Code != Duplicate || r.Mail.Message.Offset != 1 || r.Mail.Message.State != tt.state || r.Revision != before || out.Mail != nil {
+			if r.Code != core.Duplicate || r.Mail.Message.Offset != 1 || r.Mail.Message.State != tt.state || r.Revision != before || out.Mail != nil {
 				t.Errorf("again: %+v, %+v", r, r.Mail)
 			}
 			b.check()
@@ -157,17 +159,17 @@ func TestMailboxesAreBounded(t *testing.T) {
 		name   string
 		limits MailLimits
 		send   *Send
-		want   Code
+		want   core.Code
 	}{
-		{"room", MailLimits{}, newSend(9), OK},
-		{"as many messages as may wait", MailLimits{Messages: 3}, newSend(9), MailboxFull},
-		{"in another mailbox", MailLimits{Messages: 3}, other, OK},
-		{"one more byte than may wait", MailLimits{Bytes: 39}, newSend(9), MailboxFull},
-		{"the last byte that may wait", MailLimits{Bytes: 40}, newSend(9), OK},
-		{"larger than any mailbox", MailLimits{Bytes: 30}, large, MailboxFull},
-		{"more than all may hold", MailLimits{TotalBytes: 4*(10+messageOverhead) - 1}, other, MailboxFull},
-		{"what all may hold", MailLimits{TotalBytes: 4 * (10 + messageOverhead)}, other, OK},
-		{"again, though it is full", MailLimits{Messages: 3}, newSend(1), Duplicate},
+		{"room", MailLimits{}, newSend(9), core.OK},
+		{"as many messages as may wait", MailLimits{Messages: 3}, newSend(9), core.MailboxFull},
+		{"in another mailbox", MailLimits{Messages: 3}, other, core.OK},
+		{"one more byte than may wait", MailLimits{Bytes: 39}, newSend(9), core.MailboxFull},
+		{"the last byte that may wait", MailLimits{Bytes: 40}, newSend(9), core.OK},
+		{"larger than any mailbox", MailLimits{Bytes: 30}, large, core.MailboxFull},
+		{"more than all may hold", MailLimits{TotalBytes: 4*(10+messageOverhead) - 1}, other, core.MailboxFull},
+		{"what all may hold", MailLimits{TotalBytes: 4 * (10 + messageOverhead)}, other, core.OK},
+		{"again, though it is full", MailLimits{Messages: 3}, newSend(1), core.Duplicate},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			b := newBench(t)
@@ -175,7 +177,7 @@ func TestMailboxesAreBounded(t *testing.T) {
 			b.limits(tt.limits)
 			before := b.r.Revision()
 			r, _ := b.applyOne(tt.send)
-			if r.Code != tt.want || (r.Revision == before) != (tt.want != OK) {
+			if r.Code != tt.want || (r.Revision == before) != (tt.want != core.OK) {
 				t.Errorf("code %d, revision %d after %d", r.Code, r.Revision, before)
 			}
 			b.check()
@@ -187,21 +189,21 @@ func TestAck(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		ack   Ack
-		code  Code
+		code  core.Code
 		acked int
 		left  []uint64
 	}{
-		{"up to an offset", Ack{UpTo: 2}, OK, 2, []uint64{3, 4}},
-		{"all", Ack{UpTo: 4}, OK, 4, nil},
-		{"beyond the end", Ack{UpTo: 5}, BeyondEnd, 0, []uint64{1, 2, 3, 4}},
-		{"nothing", Ack{}, OK, 0, []uint64{1, 2, 3, 4}},
-		{"by id, in any order, twice", Ack{Messages: messageIDs(4, 2, 4)}, OK, 2, []uint64{1, 3}},
-		{"an id that is not known beside one that is", Ack{Messages: messageIDs(77, 1)}, OK, 1, []uint64{2, 3, 4}},
-		{"no id that is known", Ack{Messages: messageIDs(77)}, NoMessage, 0, []uint64{1, 2, 3, 4}},
-		{"both", Ack{UpTo: 1, Messages: messageIDs(1, 3)}, OK, 2, []uint64{2, 4}},
-		{"another mailbox", Ack{ID: "other", Messages: messageIDs(1)}, NoMessage, 0, []uint64{1, 2, 3, 4}},
-		{"beyond the end of a mailbox never used", Ack{ID: "other", UpTo: 1}, BeyondEnd, 0, []uint64{1, 2, 3, 4}},
-		{"nothing of a mailbox never used", Ack{ID: "other"}, OK, 0, []uint64{1, 2, 3, 4}},
+		{"up to an offset", Ack{UpTo: 2}, core.OK, 2, []uint64{3, 4}},
+		{"all", Ack{UpTo: 4}, core.OK, 4, nil},
+		{"beyond the end", Ack{UpTo: 5}, core.BeyondEnd, 0, []uint64{1, 2, 3, 4}},
+		{"nothing", Ack{}, core.OK, 0, []uint64{1, 2, 3, 4}},
+		{"by id, in any order, twice", Ack{Messages: messageIDs(4, 2, 4)}, core.OK, 2, []uint64{1, 3}},
+		{"an id that is not known beside one that is", Ack{Messages: messageIDs(77, 1)}, core.OK, 1, []uint64{2, 3, 4}},
+		{"no id that is known", Ack{Messages: messageIDs(77)}, core.NoMessage, 0, []uint64{1, 2, 3, 4}},
+		{"both", Ack{UpTo: 1, Messages: messageIDs(1, 3)}, core.OK, 2, []uint64{2, 4}},
+		{"another mailbox", Ack{ID: "other", Messages: messageIDs(1)}, core.NoMessage, 0, []uint64{1, 2, 3, 4}},
+		{"beyond the end of a mailbox never used", Ack{ID: "other", UpTo: 1}, core.BeyondEnd, 0, []uint64{1, 2, 3, 4}},
+		{"nothing of a mailbox never used", Ack{ID: "other"}, core.OK, 0, []uint64{1, 2, 3, 4}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			b := newBench(t)
@@ -211,12 +213,12 @@ func TestAck(t *testing.T) {
 				tt.ack.ID = "m"
 			}
 			r, _ := b.applyOne(&tt.ack)
-			if r.Code != tt.code || tt.code == OK && (r.Mail.Acked != tt.acked || tt.ack.ID == "m" && r.Mail.Pending != len(tt.left)) {
+			if r.Code != tt.code || tt.code == core.OK && (r.Mail.Acked != tt.acked || tt.ack.ID == "m" && r.Mail.Pending != len(tt.left)) {
 				t.Errorf("result %+v, %+v", r, r.Mail)
 			}
 			b.reads(0, tt.left...)
 			again, _ := b.applyOne(&tt.ack)
-			if again.Code != tt.code || tt.code == OK && again.Mail.Acked != 0 || again.Revision != b.r.Revision() || r.Revision != again.Revision {
+			if again.Code != tt.code || tt.code == core.OK && again.Mail.Acked != 0 || again.Revision != b.r.Revision() || r.Revision != again.Revision {
 				t.Errorf("again: %+v", again)
 			}
 			b.check()
@@ -233,30 +235,30 @@ func TestOnlyTheHolderAcksWithAnEpoch(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		epoch uint64
-		want  Code
+		want  core.Code
 	}{
-		{"an old epoch", old, Superseded},
-		{"another id's", other, Superseded},
-		{"one never given", 999, Superseded},
-		{"the holder's", live, OK},
+		{"an old epoch", old, core.Superseded},
+		{"another id's", other, core.Superseded},
+		{"one never given", 999, core.Superseded},
+		{"the holder's", live, core.OK},
 	} {
 		before := b.r.Revision()
 		nack, _ := b.applyOne(&Nack{NS: "ns", ID: "m", Epoch: tt.epoch, Messages: messageIDs(1)})
 		ack, _ := b.applyOne(&Ack{NS: "ns", ID: "m", Epoch: tt.epoch, UpTo: 1})
-		if tt.want == Superseded && (nack.CurrentEpoch != live || ack.CurrentEpoch != live) {
+		if tt.want == core.Superseded && (nack.CurrentEpoch != live || ack.CurrentEpoch != live) {
 			t.Errorf("%s: %d and %d are said to live", tt.name, nack.CurrentEpoch, ack.CurrentEpoch)
 		}
-		if nack.Code != tt.want || ack.Code != tt.want || (b.r.Revision() == before) != (tt.want != OK) {
+		if nack.Code != tt.want || ack.Code != tt.want || (b.r.Revision() == before) != (tt.want != core.OK) {
 			t.Errorf("%s: nack %d, ack %d", tt.name, nack.Code, ack.Code)
 		}
 	}
 	b.applyOne(&Leave{NS: "ns", ID: "m", Epoch: live})
 	for epoch, of := range map[uint64]uint64{old: old, live: live, other: live, 999: live} {
-		if r, _ := b.applyOne(&Ack{NS: "ns", ID: "m", Epoch: epoch, UpTo: 2}); r.Code != Ended || r.Certificate.Epoch != of {
+		if r, _ := b.applyOne(&Ack{NS: "ns", ID: "m", Epoch: epoch, UpTo: 2}); r.Code != core.Ended || r.Certificate.Epoch != of {
 			t.Errorf("epoch %d after it left: %+v", epoch, r)
 		}
 	}
-	if r, _ := b.applyOne(&Ack{NS: "ns", ID: "nobody", Epoch: live}); r.Code != NotFound {
+	if r, _ := b.applyOne(&Ack{NS: "ns", ID: "nobody", Epoch: live}); r.Code != core.NotFound {
 		t.Errorf("an id that never lived: %+v", r)
 	}
 	b.reads(0, 2)
@@ -268,7 +270,7 @@ func TestNackComesAgainLater(t *testing.T) {
 	b.sendMany(3)
 	for i, want := range []uint64{200, 400, 800, 1600, 3200, 6400, 12_800, 25_600, 30_000, 30_000} {
 		out := b.entry(&Nack{NS: "ns", ID: "m", Messages: messageIDs(2), Attempt: uint32(i) + 1})
-		if r := out.Results[0]; r.Code != OK || r.Mail.Nacked != 1 || r.Mail.Dead != 0 || r.Mail.Pending != 3 || len(out.Mail) != 1 {
+		if r := out.Results[0]; r.Code != core.OK || r.Mail.Nacked != 1 || r.Mail.Dead != 0 || r.Mail.Pending != 3 || len(out.Mail) != 1 {
 			t.Fatalf("nack %d: %+v, %+v", i+1, r, r.Mail)
 		}
 		early := b.r.Messages("ns", "m", 3, 10, b.r.core.ClusterMS)
@@ -291,13 +293,13 @@ func TestNackWithoutEffect(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		nack Nack
-		want Code
+		want core.Code
 	}{
-		{"an attempt already counted", Nack{Messages: messageIDs(1), Attempt: 1}, OK},
-		{"an attempt to come", Nack{Messages: messageIDs(1), Attempt: 3}, OK},
-		{"acknowledged", Nack{Messages: messageIDs(2)}, OK},
-		{"not known", Nack{Messages: messageIDs(77)}, NoMessage},
-		{"nothing", Nack{}, OK},
+		{"an attempt already counted", Nack{Messages: messageIDs(1), Attempt: 1}, core.OK},
+		{"an attempt to come", Nack{Messages: messageIDs(1), Attempt: 3}, core.OK},
+		{"acknowledged", Nack{Messages: messageIDs(2)}, core.OK},
+		{"not known", Nack{Messages: messageIDs(77)}, core.NoMessage},
+		{"nothing", Nack{}, core.OK},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			b := newBench(t)
@@ -340,7 +342,7 @@ func TestDeadLetters(t *testing.T) {
 	if m.Offset != 4 || m.Attempts != 0 || m.State != MessagePending || m.Key != dead[0].Key || len(out.Mail) != 1 {
 		t.Errorf("queued again: %+v", out.Results[0].Mail)
 	}
-	if r, _ := b.applyOne(&Requeue{"ns", "m", messageID(2)}); r.Code != NoMessage {
+	if r, _ := b.applyOne(&Requeue{"ns", "m", messageID(2)}); r.Code != core.NoMessage {
 		t.Errorf("again: %+v", r)
 	}
 	page := b.r.Messages("ns", "m", 1, 10, b.r.core.ClusterMS+1000)
@@ -361,13 +363,13 @@ func TestRequeueIsRefused(t *testing.T) {
 		name    string
 		id      string
 		message int
-		want    Code
+		want    core.Code
 	}{
-		{"pending", "m", 3, NoMessage},
-		{"acknowledged", "m", 2, NoMessage},
-		{"not known", "m", 77, NoMessage},
-		{"in a mailbox never used", "other", 1, NoMessage},
-		{"dead", "m", 1, OK},
+		{"pending", "m", 3, core.NoMessage},
+		{"acknowledged", "m", 2, core.NoMessage},
+		{"not known", "m", 77, core.NoMessage},
+		{"in a mailbox never used", "other", 1, core.NoMessage},
+		{"dead", "m", 1, core.OK},
 	} {
 		if r, _ := b.applyOne(&Requeue{"ns", tt.id, messageID(tt.message)}); r.Code != tt.want {
 			t.Errorf("%s: code %d", tt.name, r.Code)
@@ -375,7 +377,7 @@ func TestRequeueIsRefused(t *testing.T) {
 	}
 	b.nack(1)
 	b.send(newSend(4))
-	if r, _ := b.applyOne(&Requeue{"ns", "m", messageID(1)}); r.Code != MailboxFull || b.state(1) != "dead" {
+	if r, _ := b.applyOne(&Requeue{"ns", "m", messageID(1)}); r.Code != core.MailboxFull || b.state(1) != "dead" {
 		t.Errorf("into a full mailbox: %+v", r)
 	}
 	b.check()
@@ -386,18 +388,18 @@ func TestPendingIsTold(t *testing.T) {
 	b.sendMany(2)
 	first, _ := b.applyOne(&Grant{NS: "ns", ID: "m", TTL: 1000, Key: "k"})
 	again, _ := b.applyOne(&Grant{NS: "ns", ID: "m", TTL: 1000, Key: "k"})
-	if first.Pending != 2 || again.Pending != 2 || again.Code != Duplicate {
+	if first.Pending != 2 || again.Pending != 2 || again.Code != core.Duplicate {
 		t.Errorf("granted with %d, again with %d", first.Pending, again.Pending)
 	}
 	epoch := first.Lease.Epoch
 	b.send(newSend(3))
 	b.ack(1)
-	for seq, want := range map[uint64]Code{0: StaleSequence, 1: OK} {
+	for seq, want := range map[uint64]core.Code{0: core.StaleSequence, 1: core.OK} {
 		if got := b.beat(epoch, seq); got.Code != want || got.Pending != 2 {
 			t.Errorf("beat %d: %+v", seq, got)
 		}
 	}
-	if r, _ := b.applyOne(&RenewNamed{"ns", "m", epoch, 1}); r.Beats[0].Pending != 2 || r.Code != Duplicate {
+	if r, _ := b.applyOne(&RenewNamed{"ns", "m", epoch, 1}); r.Beats[0].Pending != 2 || r.Code != core.Duplicate {
 		t.Errorf("named: %+v", r.Beats)
 	}
 	other := b.grant("other")

@@ -3,8 +3,9 @@ package registry
 import (
 	"encoding/binary"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/mail"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // The limits of Deliver.
@@ -52,8 +53,10 @@ type Fanout struct {
 	Skipped    int // mailboxes that were full
 }
 
-func (c *Deliver) rules() uint32 { return messageRules(PresenceRules, c.Sender, c.Strict, c.After) }
-func (*Deliver) effect() effect  { return growsState }
+func (c *Deliver) rules() uint32 {
+	return messageRules(core.PresenceRules, c.Sender, c.Strict, c.After)
+}
+func (*Deliver) effect() effect { return growsState }
 
 func (c *Deliver) size() int {
 	return namedSize(c.NS, c.Owner) + len(c.Service) + len(c.Body.From) + len(c.Body.Data) + len(c.Sender) + len(c.After)
@@ -77,7 +80,7 @@ func (*Deliver) decode(r *reader, kind commandKind) Command {
 func (c *Deliver) apply(s *State) Result {
 	p := mail.Post{NS: c.NS, Message: mail.MessageID(c.Message), TTL: c.TTL, Body: mail.Body(c.Body), Sender: c.Sender, Strict: c.Strict, After: mail.MessageID(c.After)}
 	done, r := s.mail.Deliver(&p, c.Owner, c.Service)
-	result := Result{Code: mailCodes[r.Code], Revision: r.Revision}
+	result := Result{Code: r.Code, Revision: r.Revision}
 	if r.Accepted() {
 		result.Fanout = new(Fanout(done))
 	}

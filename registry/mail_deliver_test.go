@@ -5,6 +5,9 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // ownerMail is a bench at PresenceRules, with the steps of tests of Deliver.
@@ -12,7 +15,7 @@ type ownerMail struct{ *bench }
 
 func newOwnerMail(t testing.TB) ownerMail {
 	b := ownerMail{newBench(t)}
-	b.entry(&SetRules{Level: PresenceRules})
+	b.entry(&SetRules{Level: core.PresenceRules})
 	return b
 }
 
@@ -31,7 +34,7 @@ func toRoom(n int) *Deliver {
 }
 
 // expect applies a command, and checks its code and the invariants of the state.
-func (b ownerMail) expect(want Code, c Command) Result {
+func (b ownerMail) expect(want core.Code, c Command) Result {
 	b.t.Helper()
 	r := b.entry(c).Results[0]
 	if r.Code != want {
@@ -46,7 +49,7 @@ func (b ownerMail) expect(want Code, c Command) Result {
 
 func (b ownerMail) deliver(c *Deliver, recipients, skipped int) Result {
 	b.t.Helper()
-	r := b.expect(OK, c)
+	r := b.expect(core.OK, c)
 	if want := (Fanout{recipients, skipped}); *r.Fanout != want {
 		b.t.Fatalf("%+v, want %+v", *r.Fanout, want)
 	}
@@ -55,12 +58,12 @@ func (b ownerMail) deliver(c *Deliver, recipients, skipped int) Result {
 
 func (b ownerMail) join(id string, device Result) {
 	b.t.Helper()
-	b.expect(OK, &Grant{NS: "ns", ID: id, Spec: Spec{Service: "room", Parent: Parent{ID: device.Lease.ID, Epoch: device.Lease.Epoch}}})
+	b.expect(core.OK, &Grant{NS: "ns", ID: id, Spec: Spec{Service: "room", Parent: Parent{ID: device.Lease.ID, Epoch: device.Lease.Epoch}}})
 }
 
 func (b ownerMail) acknowledge(id string, numbers ...int) {
 	b.t.Helper()
-	b.expect(OK, &Ack{NS: "ns", ID: id, Messages: messageIDs(numbers...)})
+	b.expect(core.OK, &Ack{NS: "ns", ID: id, Messages: messageIDs(numbers...)})
 }
 
 // shows checks which messages the reader of a mailbox gets.
@@ -84,13 +87,13 @@ func (b ownerMail) waits(owner string, want int) {
 
 func TestDeliverReachesEveryDeviceWithOneBody(t *testing.T) {
 	b := newOwnerMail(t)
-	b.join("phone.1", b.expect(OK, deviceGrant("phone", "ann")))
-	b.expect(OK, deviceGrant("tab", "ann"))
-	b.expect(OK, deviceGrant("other", "bob"))
+	b.join("phone.1", b.expect(core.OK, deviceGrant("phone", "ann")))
+	b.expect(core.OK, deviceGrant("tab", "ann"))
+	b.expect(core.OK, deviceGrant("other", "bob"))
 	b.deliver(toOwner("ann", 1), 2, 0)
 	b.shows("phone.1")
 	b.shows("other")
-	bodies := b.flushed()[KindBody]
+	bodies := b.flushed()[record.KindBody]
 	if len(bodies) != 1 {
 		t.Fatalf("%d bodies", len(bodies))
 	}
@@ -101,13 +104,13 @@ func TestDeliverReachesEveryDeviceWithOneBody(t *testing.T) {
 	b.acknowledge("phone", 1)
 	b.waits("ann", 0)
 	b.shows("tab", 1)
-	b.expect(OK, deviceGrant("late", "ann"))
+	b.expect(core.OK, deviceGrant("late", "ann"))
 	b.shows("late")
-	if got := b.flushed()[KindBody]; len(got) != 0 {
+	if got := b.flushed()[record.KindBody]; len(got) != 0 {
 		t.Errorf("the body changed while a copy was pending: %q", got)
 	}
 	b.acknowledge("tab", 1)
-	if got := b.flushed()[KindBody]; len(got) != 1 || got[0] != nil {
+	if got := b.flushed()[record.KindBody]; len(got) != 1 || got[0] != nil {
 		t.Errorf("the body outlived the last copy: %q", got)
 	}
 }
@@ -115,12 +118,12 @@ func TestDeliverReachesEveryDeviceWithOneBody(t *testing.T) {
 func TestMessagesWaitForTheNextDevice(t *testing.T) {
 	b := newOwnerMail(t)
 	b.deliver(toOwner("ann", 2), 0, 0)
-	b.expect(OK, deviceGrant("crashed", "ann"))
+	b.expect(core.OK, deviceGrant("crashed", "ann"))
 	b.deliver(toOwner("ann", 1), 1, 0)
 	brief := toOwner("ann", 3)
 	brief.TTL = 1500
 	b.deliver(brief, 1, 0)
-	if r := b.expect(OK, deviceGrant("next", "ann")); r.Pending != 3 || r.Revision != r.Lease.Epoch {
+	if r := b.expect(core.OK, deviceGrant("next", "ann")); r.Pending != 3 || r.Revision != r.Lease.Epoch {
 		t.Errorf("granted %+v", r)
 	}
 	b.shows("next", 2, 1, 3)
@@ -146,7 +149,7 @@ func TestCopiesEndWithTheirLease(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			b := newOwnerMail(t)
-			b.join("m.1", b.expect(OK, deviceGrant("m", "ann")))
+			b.join("m.1", b.expect(core.OK, deviceGrant("m", "ann")))
 			b.deliver(toOwner("ann", 1), 1, 0)
 			b.deliver(toRoom(2), 1, 0)
 			b.send(newSend(3))
@@ -164,17 +167,17 @@ func TestCopiesEndWithTheirLease(t *testing.T) {
 func TestRetriedDeliverGetsTheFirstResult(t *testing.T) {
 	for _, c := range []*Deliver{toOwner("ann", 1), toRoom(1)} {
 		b := newOwnerMail(t)
-		b.join("a.1", b.expect(OK, deviceGrant("a", "ann")))
+		b.join("a.1", b.expect(core.OK, deviceGrant("a", "ann")))
 		first := b.deliver(c, 1, 0)
 		b.acknowledge("a", 1)
-		b.join("b.1", b.expect(OK, deviceGrant("b", "ann")))
+		b.join("b.1", b.expect(core.OK, deviceGrant("b", "ann")))
 		d := &disk{records: make(map[string][]byte)}
 		d.flush(b.r.State)
 		var err error
 		if b.r, err = d.load(); err != nil {
 			t.Fatal(err)
 		}
-		if again := b.expect(Duplicate, c); *again.Fanout != *first.Fanout || again.Revision != first.Revision {
+		if again := b.expect(core.Duplicate, c); *again.Fanout != *first.Fanout || again.Revision != first.Revision {
 			t.Errorf("first %+v, again %+v", first, again)
 		}
 		b.shows("b")
@@ -185,12 +188,12 @@ func TestRoomReachesEachMailboxOnce(t *testing.T) {
 	b := newOwnerMail(t)
 	b.limits(MailLimits{Messages: 1})
 	b.deliver(toRoom(9), 0, 0)
-	tab := b.expect(OK, deviceGrant("tab", "ann"))
+	tab := b.expect(core.OK, deviceGrant("tab", "ann"))
 	b.join("tab.1", tab)
 	b.join("tab.2", tab)
-	b.expect(OK, deviceGrant("elsewhere", "ann"))
-	b.expect(OK, &Grant{NS: "ns", ID: "bot", TTL: 10_000, Spec: Spec{Service: "room"}})
-	b.join("m.1", b.expect(OK, deviceGrant("m", "bob")))
+	b.expect(core.OK, deviceGrant("elsewhere", "ann"))
+	b.expect(core.OK, &Grant{NS: "ns", ID: "bot", TTL: 10_000, Spec: Spec{Service: "room"}})
+	b.join("m.1", b.expect(core.OK, deviceGrant("m", "bob")))
 	b.send(newSend(7))
 	b.deliver(toRoom(1), 2, 1)
 	b.shows("tab", 1)
@@ -203,7 +206,7 @@ func TestRoomReachesEachMailboxOnce(t *testing.T) {
 func TestFullDeviceGetsWhatWaitsOnceItAcknowledges(t *testing.T) {
 	b := newOwnerMail(t)
 	b.limits(MailLimits{Messages: 2})
-	b.join("tab.1", b.expect(OK, deviceGrant("tab", "ann")))
+	b.join("tab.1", b.expect(core.OK, deviceGrant("tab", "ann")))
 	b.deliver(toRoom(1), 1, 0)
 	b.deliver(toRoom(2), 1, 0)
 	b.deliver(toOwner("ann", 3), 0, 1)
@@ -226,12 +229,12 @@ func TestLargeRoomIsRefusedWholly(t *testing.T) {
 	b.fillRoom(1, func(int) string { return "0" })
 	b.deliver(toRoom(1), MaxRecipients+1, 0)
 	b.fillRoom(1, func(int) string { return "" })
-	b.expect(TooManyRecipients, toRoom(2))
+	b.expect(core.TooManyRecipients, toRoom(2))
 	b.shows("m0", 1)
 
 	b = newOwnerMail(t)
 	b.fillRoom(MaxRecipientLeases+1, func(i int) string { return fmt.Sprint(i % 20) })
-	b.expect(TooManyRecipients, toRoom(1))
+	b.expect(core.TooManyRecipients, toRoom(1))
 }
 
 func TestEntryRefusesTooManyCopies(t *testing.T) {
@@ -242,7 +245,7 @@ func TestEntryRefusesTooManyCopies(t *testing.T) {
 		sends = append(sends, toRoom(i))
 	}
 	last := len(sends) - 1
-	if results := b.entry(sends...).Results; results[last-1].Code != OK || results[last].Code != Busy {
+	if results := b.entry(sends...).Results; results[last-1].Code != core.OK || results[last].Code != core.Busy {
 		t.Errorf("the last codes are %d and %d", results[last-1].Code, results[last].Code)
 	}
 	b.deliver(toRoom(last), MaxRecipients, 0)
@@ -256,10 +259,10 @@ func TestEntryRefusesTooManyScansThatCopyLittle(t *testing.T) {
 	for i := range scanSteps/leases + 1 {
 		sends = append(sends, toRoom(i))
 	}
-	if results := b.entry(sends...).Results; results[0].Code != TooManyRecipients || results[len(sends)-1].Code != Busy {
+	if results := b.entry(sends...).Results; results[0].Code != core.TooManyRecipients || results[len(sends)-1].Code != core.Busy {
 		t.Errorf("the first code is %d, the last %d", results[0].Code, results[len(sends)-1].Code)
 	}
-	b.expect(TooManyRecipients, toRoom(0))
+	b.expect(core.TooManyRecipients, toRoom(0))
 }
 
 func TestOneSenderCannotFillAnOwner(t *testing.T) {
@@ -274,34 +277,34 @@ func TestOneSenderCannotFillAnOwner(t *testing.T) {
 	for i := range share {
 		b.entry(from("mallory", i, 0))
 	}
-	b.expect(SenderFull, from("mallory", share, 0))
-	b.expect(OK, from("bob", share, 101)) // the first message may exceed the share of bytes
-	b.expect(SenderFull, from("bob", share+1, 0))
+	b.expect(core.SenderFull, from("mallory", share, 0))
+	b.expect(core.OK, from("bob", share, 101)) // the first message may exceed the share of bytes
+	b.expect(core.SenderFull, from("bob", share+1, 0))
 	for i := share + 1; i < MaxWaiting; i++ {
 		b.entry(from("", i, 0))
 	}
 	b.waits("ann", MaxWaiting)
-	b.expect(MailboxFull, from("", MaxWaiting, 0))
-	b.expect(OK, deviceGrant("tab", "ann"))
+	b.expect(core.MailboxFull, from("", MaxWaiting, 0))
+	b.expect(core.OK, deviceGrant("tab", "ann"))
 	b.acknowledge("tab", 0)
-	b.expect(OK, from("mallory", MaxWaiting, 0))
+	b.expect(core.OK, from("mallory", MaxWaiting, 0))
 }
 
 func TestEveryCopyCountsAgainstLimits(t *testing.T) {
 	const weight = 10 + messageOverhead
-	for code, limit := range map[Code]Command{
-		OverQuota:   &SetQuotas{Quotas{MailBytes: 3 * weight}},
-		MailboxFull: &Serve{Term: 1, ClusterID: "c", Retention: Retention{Mail: MailLimits{TotalBytes: 3 * (weight + mailboxOverhead)}}},
+	for code, limit := range map[core.Code]Command{
+		core.OverQuota:   &SetQuotas{Quotas{MailBytes: 3 * weight}},
+		core.MailboxFull: &Serve{Term: 1, ClusterID: "c", Retention: Retention{Mail: MailLimits{TotalBytes: 3 * (weight + mailboxOverhead)}}},
 	} {
 		b := newOwnerMail(t)
-		b.expect(OK, limit)
+		b.expect(core.OK, limit)
 		b.fillRoom(3, func(int) string { return "ann" })
 		b.expect(code, toOwner("ann", 1)) // three copies and the original
 		b.shows("m0")
-		b.expect(OK, &Evict{NS: "ns", ID: "m0"})
+		b.expect(core.OK, &Evict{NS: "ns", ID: "m0"})
 		b.deliver(toOwner("ann", 1), 2, 0)
 		for i, want := range []int{1, 1, 1, 0} { // new devices may double the limit
-			if r := b.expect(OK, deviceGrant(fmt.Sprint("new", i), "ann")); r.Pending != want {
+			if r := b.expect(core.OK, deviceGrant(fmt.Sprint("new", i), "ann")); r.Pending != want {
 				t.Errorf("code %d: new device %d has %d messages", code, i, r.Pending)
 			}
 		}
@@ -328,22 +331,22 @@ func TestCatchingUpTakesSteps(t *testing.T) {
 		}
 		return c
 	}
-	b.expect(OK, new(batch("ann")))
+	b.expect(core.OK, new(batch("ann")))
 	b.shows("d0", 1, 2)
 	b.shows("d19")
 	drain()
 	b.shows("d19", 1, 2)
 
-	b.expect(OK, new(batch("bob")))
+	b.expect(core.OK, new(batch("bob")))
 	b.shows("d19")
-	b.expect(OK, &Ack{NS: "ns", ID: "d19", UpTo: b.r.LastOffset("ns", "d19")})
+	b.expect(core.OK, &Ack{NS: "ns", ID: "d19", UpTo: b.r.LastOffset("ns", "d19")})
 	b.waits("ann", 2) // Bob has not acknowledged Ann's mail
 	drain()
 	if n := b.r.Undelivered(); n != 2 {
 		t.Errorf("%d messages are left", n)
 	}
 
-	b.expect(OK, new(batch("ann")))
+	b.expect(core.OK, new(batch("ann")))
 	b.deliver(toOwner("ann", 3), 20, 0)
 	b.shows("d19", 1, 2, 3)
 }
@@ -361,7 +364,7 @@ func BenchmarkDeliverToRoom(b *testing.B) {
 	for n := 0; b.Loop(); n++ {
 		c := toRoom(n)
 		c.Body.Data = make([]byte, 200)
-		if r := l.apply(c).Results[0]; r.Code != OK || r.Fanout.Recipients != MaxRecipients {
+		if r := l.apply(c).Results[0]; r.Code != core.OK || r.Fanout.Recipients != MaxRecipients {
 			b.Fatalf("%+v", r)
 		}
 		b.StopTimer()

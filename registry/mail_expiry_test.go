@@ -4,6 +4,8 @@ import (
 	"reflect"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func TestMessagesExpire(t *testing.T) {
@@ -138,7 +140,7 @@ func TestOffsetsAreNeverGivenAgain(t *testing.T) {
 	if got := b.r.Mailbox("ns", "m", 0); got != (Mailbox{}) {
 		t.Fatalf("the mailbox is kept: %+v", got)
 	}
-	if r, _ := b.applyOne(&Ack{NS: "ns", ID: "m", UpTo: 7}); r.Code != OK {
+	if r, _ := b.applyOne(&Ack{NS: "ns", ID: "m", UpTo: 7}); r.Code != core.OK {
 		t.Errorf("the last ack again: %+v", r)
 	}
 	if m := b.send(newSend(1)); m.Offset != 8 {

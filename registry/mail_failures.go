@@ -3,8 +3,9 @@ package registry
 import (
 	"encoding/binary"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/mail"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Nack reports that messages have failed. Each is delivered again after a delay that doubles with
@@ -44,7 +45,7 @@ func (c *Nack) flags() byte {
 
 func (c *Nack) rules() uint32 {
 	if c.flags() != 0 {
-		return ReliableMailRules
+		return core.ReliableMailRules
 	}
 	return 0
 }
@@ -125,7 +126,7 @@ type Discard struct {
 	Messages []MessageID
 }
 
-func (*Discard) rules() uint32  { return ReliableMailRules }
+func (*Discard) rules() uint32  { return core.ReliableMailRules }
 func (*Discard) effect() effect { return changesRecords }
 func (c *Discard) size() int    { return namedSize(c.NS, c.ID) + len(MessageID{})*len(c.Messages) }
 

@@ -9,13 +9,14 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const hourMS = 3_600_000
 
 func newReliableMail(t testing.TB, limits MailLimits) ownerMail {
 	b := ownerMail{newBench(t)}
-	b.entry(&SetRules{Level: ReliableMailRules}, &Serve{Term: 1, Retention: Retention{Mail: limits}})
+	b.entry(&SetRules{Level: core.ReliableMailRules}, &Serve{Term: 1, Retention: Retention{Mail: limits}})
 	return b
 }
 
@@ -46,14 +47,14 @@ func (b ownerMail) pass(d time.Duration) {
 // fail nacks a message, and waits until it is due again.
 func (b ownerMail) fail(id string, n int) {
 	b.t.Helper()
-	b.expect(OK, nackOf(id, n))
+	b.expect(core.OK, nackOf(id, n))
 	b.pass(30 * time.Second)
 }
 
 func (b ownerMail) stop(id string) {
 	b.t.Helper()
 	l, _ := b.r.Lease("ns", id)
-	b.expect(OK, &Leave{NS: "ns", ID: id, Epoch: l.Epoch})
+	b.expect(core.OK, &Leave{NS: "ns", ID: id, Epoch: l.Epoch})
 }
 
 func (b ownerMail) hasDead(id string, want ...int) {
@@ -82,8 +83,8 @@ func TestDefaultMessageTTLIsTheDocumentedOne(t *testing.T) {
 
 func TestFailedMessageIsRetriedInOrderUntilItsTTL(t *testing.T) {
 	b := newReliableMail(t, MailLimits{})
-	b.wantCode(OK, toID("billing", 1), toID("billing", 2))
-	b.expect(OK, toID("billing", 3))
+	b.wantCode(core.OK, toID("billing", 1), toID("billing", 2))
+	b.expect(core.OK, toID("billing", 3))
 	for range 20 {
 		b.fail("billing", 1)
 		b.shows("billing", 1)
@@ -103,7 +104,7 @@ func TestFailedMessageIsRetriedInOrderUntilItsTTL(t *testing.T) {
 		t.Errorf("got %d expired messages, want 3", got)
 	}
 
-	b.expect(OK, toID("billing", 4))
+	b.expect(core.OK, toID("billing", 4))
 	b.pass(time.Hour)
 	b.hasDead("billing", 1, 2, 3)
 }
@@ -128,13 +129,13 @@ func TestOnlySomeFailuresHoldBack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newReliableMail(t, MailLimits{})
-			b.expect(OK, &Grant{NS: "ns", ID: "valve", TTL: 10_000, Spec: Spec{Owner: "valve", Service: "valves"}})
-			b.wantCode(OK, tt.first, toID("valve", 2))
+			b.expect(core.OK, &Grant{NS: "ns", ID: "valve", TTL: 10_000, Spec: Spec{Owner: "valve", Service: "valves"}})
+			b.wantCode(core.OK, tt.first, toID("valve", 2))
 
 			for range 10 {
 				nack := nackOf("valve", 1)
 				nack.Unordered = tt.unordered
-				b.expect(OK, nack)
+				b.expect(core.OK, nack)
 			}
 			b.pass(time.Minute)
 			b.shows("valve", tt.want...)
@@ -154,8 +155,8 @@ func TestPeopleAndRoomsGetFiveAttemptsAndNoOrder(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newReliableMail(t, MailLimits{})
-			b.join("reader.1", b.expect(OK, deviceGrant("reader", tt.owner)))
-			b.wantCode(OK, tt.first, toID("reader", 2))
+			b.join("reader.1", b.expect(core.OK, deviceGrant("reader", tt.owner)))
+			b.wantCode(core.OK, tt.first, toID("reader", 2))
 
 			for range 4 {
 				b.fail("reader", 1)
@@ -172,7 +173,7 @@ func TestPeopleAndRoomsGetFiveAttemptsAndNoOrder(t *testing.T) {
 
 func TestMaxAttemptsAlsoLimitsPrograms(t *testing.T) {
 	b := newReliableMail(t, MailLimits{MaxAttempts: 2})
-	b.wantCode(OK, toID("billing", 1), toID("billing", 2))
+	b.wantCode(core.OK, toID("billing", 1), toID("billing", 2))
 	b.fail("billing", 1)
 	b.shows("billing", 1)
 	b.fail("billing", 1)
@@ -182,13 +183,13 @@ func TestMaxAttemptsAlsoLimitsPrograms(t *testing.T) {
 
 func TestMailThatFailedBeforeTheUpgradeGetsTheNewRules(t *testing.T) {
 	b := ownerMail{newBench(t)}
-	b.entry(&SetRules{Level: ReliableMailRules - 1})
-	b.wantCode(OK, toID("billing", 1), toID("billing", 2))
+	b.entry(&SetRules{Level: core.ReliableMailRules - 1})
+	b.wantCode(core.OK, toID("billing", 1), toID("billing", 2))
 	b.fail("billing", 1)
 	b.shows("billing", 1, 2)
-	b.expect(RulesTooOld, giveUp("billing", 1))
+	b.expect(core.RulesTooOld, giveUp("billing", 1))
 
-	b.entry(&SetRules{Level: ReliableMailRules})
+	b.entry(&SetRules{Level: core.ReliableMailRules})
 	b.fail("billing", 1)
 	b.shows("billing", 1)
 	b.wantStored(b.saved())
@@ -196,29 +197,29 @@ func TestMailThatFailedBeforeTheUpgradeGetsTheNewRules(t *testing.T) {
 
 func TestDeadLettersFillTheirMailbox(t *testing.T) {
 	b := newReliableMail(t, MailLimits{Messages: 3, Dead: 1})
-	b.expect(OK, deviceGrant("valve", "valve"))
-	b.wantCode(OK, toID("valve", 1), toOwner("valve", 2), toOwner("valve", 3), giveUp("valve", 1, 2, 3))
+	b.expect(core.OK, deviceGrant("valve", "valve"))
+	b.wantCode(core.OK, toID("valve", 1), toOwner("valve", 2), toOwner("valve", 3), giveUp("valve", 1, 2, 3))
 	b.hasDead("valve", 1, 2, 3)
 
-	b.expect(MailboxFull, toID("valve", 4))
-	b.expect(MailboxFull, toOwner("valve", 4))
+	b.expect(core.MailboxFull, toID("valve", 4))
+	b.expect(core.MailboxFull, toOwner("valve", 4))
 	b.stop("valve")
-	b.expect(MailboxFull, toOwner("valve", 4))
+	b.expect(core.MailboxFull, toOwner("valve", 4))
 
-	b.expect(OK, &Requeue{NS: "ns", ID: "valve", Message: messageID(2)})
-	if r := b.expect(OK, &Discard{NS: "ns", ID: "valve", Messages: messageIDs(1, 2)}); r.Mail.Acked != 1 {
+	b.expect(core.OK, &Requeue{NS: "ns", ID: "valve", Message: messageID(2)})
+	if r := b.expect(core.OK, &Discard{NS: "ns", ID: "valve", Messages: messageIDs(1, 2)}); r.Mail.Acked != 1 {
 		t.Errorf("discarded %d messages, want only the dead one", r.Mail.Acked)
 	}
-	b.expect(OK, toOwner("valve", 4))
-	b.expect(OK, deviceGrant("valve", "valve"))
+	b.expect(core.OK, toOwner("valve", 4))
+	b.expect(core.OK, deviceGrant("valve", "valve"))
 	b.shows("valve", 2, 4)
 }
 
 func TestTroubleNamesTheLetterThatDiedLast(t *testing.T) {
 	b := newReliableMail(t, MailLimits{})
-	b.wantCode(OK, toID("billing", 1), toID("billing", 2), giveUp("billing", 2))
+	b.wantCode(core.OK, toID("billing", 1), toID("billing", 2), giveUp("billing", 2))
 	b.pass(time.Minute)
-	b.expect(OK, giveUp("billing", 1))
+	b.expect(core.OK, giveUp("billing", 1))
 
 	got := b.troubles()
 	if len(got) != 1 || got[0].Dead.Count != 2 || got[0].Dead.Message.ID != messageID(1) || got[0].Dead.AgeMS != 0 {
@@ -228,45 +229,45 @@ func TestTroubleNamesTheLetterThatDiedLast(t *testing.T) {
 
 func TestVisitorCannotFillAMailboxWithDeadLetters(t *testing.T) {
 	b := newReliableMail(t, MailLimits{Messages: 20})
-	b.expect(OK, deviceGrant("bot", "bot"))
+	b.expect(core.OK, deviceGrant("bot", "bot"))
 	from := func(visitor string, n int) *Deliver {
 		c := toOwner("bot", n)
 		c.Sender, c.Body.From = SenderOwner+visitor, visitor
 		return c
 	}
 
-	b.wantCode(OK, from("eve", 1), from("eve", 2), giveUp("bot", 1, 2))
-	b.expect(SenderFull, from("eve", 3))
-	b.expect(OK, from("ann", 3))
+	b.wantCode(core.OK, from("eve", 1), from("eve", 2), giveUp("bot", 1, 2))
+	b.expect(core.SenderFull, from("eve", 3))
+	b.expect(core.OK, from("ann", 3))
 
 	// The sender's own limit drops copies for space, but no dead letter.
-	b.expect(OK, &LimitOwnerMail{Bytes: 2 * ChargeOverhead})
+	b.expect(core.OK, &LimitOwnerMail{Bytes: 2 * ChargeOverhead})
 	b.pass(time.Minute)
 	room := from("eve", 4)
 	room.Owner, room.Service = "", "room"
-	b.join("tab.1", b.expect(OK, deviceGrant("tab", "ann")))
-	b.expect(OwnerMailTooLarge, room)
+	b.join("tab.1", b.expect(core.OK, deviceGrant("tab", "ann")))
+	b.expect(core.OwnerMailTooLarge, room)
 	b.hasDead("bot", 1, 2)
 }
 
 func TestDeviceKeepsItsFailureAcrossRestarts(t *testing.T) {
 	b := newReliableMail(t, MailLimits{})
-	b.expect(OK, deviceGrant("valve", "valve"))
-	b.wantCode(OK, toOwner("valve", 1), toOwner("valve", 2))
+	b.expect(core.OK, deviceGrant("valve", "valve"))
+	b.wantCode(core.OK, toOwner("valve", 1), toOwner("valve", 2))
 	b.fail("valve", 1)
 	b.stop("valve")
-	b.expect(OK, toOwner("valve", 3))
+	b.expect(core.OK, toOwner("valve", 3))
 	b.wantStored(b.saved())
 
-	b.expect(OK, deviceGrant("valve", "valve"))
+	b.expect(core.OK, deviceGrant("valve", "valve"))
 	b.shows("valve", 1)
 	if got := b.troubles(); len(got) != 1 || got[0].Failing.AgeMS < 30_000 || got[0].Held != 2 {
 		t.Errorf("got %+v, want the failure from before the restart, and two messages behind it", got)
 	}
 
-	b.expect(OK, giveUp("valve", 1))
+	b.expect(core.OK, giveUp("valve", 1))
 	b.stop("valve")
-	b.expect(OK, deviceGrant("valve", "valve"))
+	b.expect(core.OK, deviceGrant("valve", "valve"))
 	b.shows("valve", 2, 3)
 	b.hasDead("valve", 1)
 	b.waits("valve", 2)
@@ -274,8 +275,8 @@ func TestDeviceKeepsItsFailureAcrossRestarts(t *testing.T) {
 
 func TestCommandForAnOfflineDeviceDiesBehindItsFailure(t *testing.T) {
 	b := newReliableMail(t, MailLimits{})
-	b.expect(OK, deviceGrant("valve", "valve"))
-	b.expect(OK, toOwner("valve", 1))
+	b.expect(core.OK, deviceGrant("valve", "valve"))
+	b.expect(core.OK, toOwner("valve", 1))
 	b.fail("valve", 1)
 	b.stop("valve")
 
@@ -290,11 +291,11 @@ func TestCommandForAnOfflineDeviceDiesBehindItsFailure(t *testing.T) {
 func TestFailedMessageToAServiceOutlivesTheLease(t *testing.T) {
 	b := newReliableMail(t, MailLimits{})
 	worker := &Grant{NS: "ns", ID: "worker", TTL: 10_000, Spec: Spec{Service: "room"}}
-	b.wantCode(OK, worker, toRoom(1), toRoom(2))
+	b.wantCode(core.OK, worker, toRoom(1), toRoom(2))
 	b.fail("worker", 1)
 	b.stop("worker")
 
-	b.expect(OK, worker)
+	b.expect(core.OK, worker)
 	b.shows("worker", 1)
 	b.pass(2 * time.Hour)
 	b.hasDead("worker", 1)
@@ -302,8 +303,8 @@ func TestFailedMessageToAServiceOutlivesTheLease(t *testing.T) {
 
 func TestFailedMailOfAProgramWithAnOwnerDoesNotExpireUnseen(t *testing.T) {
 	b := newReliableMail(t, MailLimits{})
-	b.expect(OK, &Grant{NS: "ns", ID: "printer", TTL: 10_000, Spec: Spec{Owner: "shop", Port: 631}})
-	b.wantCode(OK, toOwner("shop", 1), toOwner("shop", 2))
+	b.expect(core.OK, &Grant{NS: "ns", ID: "printer", TTL: 10_000, Spec: Spec{Owner: "shop", Port: 631}})
+	b.wantCode(core.OK, toOwner("shop", 1), toOwner("shop", 2))
 	b.fail("printer", 1)
 	b.stop("printer")
 	b.pass(2 * time.Hour)
@@ -316,7 +317,7 @@ func TestFailedMailOfAProgramWithAnOwnerDoesNotExpireUnseen(t *testing.T) {
 
 func TestRequeuedCommandHasTheStateOfItsCopy(t *testing.T) {
 	b := newReliableMail(t, MailLimits{})
-	b.wantCode(OK, deviceGrant("valve", "valve"), toOwner("valve", 1))
+	b.wantCode(core.OK, deviceGrant("valve", "valve"), toOwner("valve", 1))
 	for _, step := range []struct {
 		command Command
 		want    MessageState
@@ -325,13 +326,13 @@ func TestRequeuedCommandHasTheStateOfItsCopy(t *testing.T) {
 		{&Requeue{NS: "ns", ID: "valve", Message: messageID(1)}, MessagePending},
 		{&Ack{NS: "ns", ID: "valve", Messages: messageIDs(1)}, MessageAcked},
 	} {
-		b.expect(OK, step.command)
+		b.expect(core.OK, step.command)
 		if got, _, _ := b.r.OwnerMessage("ns", "valve", messageID(1)); got.State != step.want {
 			t.Errorf("after %T: got %v, want %v", step.command, got.State, step.want)
 		}
 	}
 
-	r := b.expect(OK, &DeleteMail{NS: "ns", Owner: "valve", Message: new(messageID(1))})
+	r := b.expect(core.OK, &DeleteMail{NS: "ns", Owner: "valve", Message: new(messageID(1))})
 	if got := r.Mail.Message.State; got != MessageAcked {
 		t.Errorf("a late cancellation: got %v, want acked", got)
 	}
@@ -348,13 +349,13 @@ func TestOperatorReachesTheMailOfAnOfflineDevice(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newReliableMail(t, MailLimits{})
-			b.expect(OK, deviceGrant("valve", "valve"))
-			b.wantCode(OK, toOwner("valve", 1), toOwner("valve", 2), toID("valve", 3))
+			b.expect(core.OK, deviceGrant("valve", "valve"))
+			b.wantCode(core.OK, toOwner("valve", 1), toOwner("valve", 2), toID("valve", 3))
 			b.fail("valve", 1)
 			b.stop("valve")
 
-			b.expect(OK, tt.command)
-			b.expect(OK, deviceGrant("valve", "valve"))
+			b.expect(core.OK, tt.command)
+			b.expect(core.OK, deviceGrant("valve", "valve"))
 			b.shows("valve", tt.want...)
 		})
 	}
@@ -362,8 +363,8 @@ func TestOperatorReachesTheMailOfAnOfflineDevice(t *testing.T) {
 
 func TestNothingOvertakesACommandThatDidNotFit(t *testing.T) {
 	b := newReliableMail(t, MailLimits{Bytes: 15})
-	b.expect(OK, deviceGrant("valve", "valve"))
-	b.expect(OK, toID("valve", 9))
+	b.expect(core.OK, deviceGrant("valve", "valve"))
+	b.expect(core.OK, toID("valve", 9))
 	b.deliver(toOwner("valve", 1), 0, 1)
 
 	small := toOwner("valve", 2)
@@ -375,7 +376,7 @@ func TestNothingOvertakesACommandThatDidNotFit(t *testing.T) {
 
 func TestUnreadMailIsTroubleOnlyForPrograms(t *testing.T) {
 	online := func(id, owner string) func(ownerMail) {
-		return func(b ownerMail) { b.expect(OK, deviceGrant(id, owner)) }
+		return func(b ownerMail) { b.expect(core.OK, deviceGrant(id, owner)) }
 	}
 	offline := func(id, owner string) func(ownerMail) {
 		return func(b ownerMail) {
@@ -417,9 +418,9 @@ func TestUnreadMailIsTroubleOnlyForPrograms(t *testing.T) {
 
 			ttl, sender := cmp.Or(tt.ttl, DefaultMessageTTL), cmp.Or(tt.sender, "from:backend")
 			if tt.id != "" {
-				b.expect(OK, &Send{NS: "ns", ID: tt.id, Message: messageID(1), TTL: ttl, Sender: sender})
+				b.expect(core.OK, &Send{NS: "ns", ID: tt.id, Message: messageID(1), TTL: ttl, Sender: sender})
 			} else {
-				b.expect(OK, &Deliver{NS: "ns", Owner: tt.owner, Message: messageID(1), TTL: ttl, Sender: sender})
+				b.expect(core.OK, &Deliver{NS: "ns", Owner: tt.owner, Message: messageID(1), TTL: ttl, Sender: sender})
 			}
 			b.pass(23 * time.Hour)
 			b.pass(2 * time.Hour)
@@ -474,7 +475,7 @@ func TestDeviceRunsItsCommandsInOrder(t *testing.T) {
 				c.TTL = rapid.SampledFrom([]uint64{5000, 30_000, hourMS}).Draw(rt, "ttl")
 				b.entry(c)
 			case step == 3:
-				b.expect(OK, deviceGrant("valve", "valve"))
+				b.expect(core.OK, deviceGrant("valve", "valve"))
 			case step == 4:
 				b.entry(&Evict{NS: "ns", ID: "valve"})
 			case n == 0:
@@ -483,10 +484,10 @@ func TestDeviceRunsItsCommandsInOrder(t *testing.T) {
 				b.acknowledge("valve", n)
 				ended[n] = MessageAcked
 			case step == 6:
-				b.expect(OK, giveUp("valve", n))
+				b.expect(core.OK, giveUp("valve", n))
 				ended[n] = MessageDead
 			default:
-				b.expect(OK, nackOf("valve", n))
+				b.expect(core.OK, nackOf("valve", n))
 				failed[n] = true
 			}
 			b.check()

@@ -7,14 +7,14 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/mail"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // record finds a record like raftstore: first among those that are not flushed yet, then
 // in the image.
-func (d *disk) record(s *State, kind Kind, key BodyKey) []byte {
+func (d *disk) record(s *State, kind record.Kind, key BodyKey) []byte {
 	if v, known := s.Record(kind, key[:]); known {
 		return v
 	}
@@ -26,11 +26,11 @@ func (d *disk) record(s *State, kind Kind, key BodyKey) []byte {
 func (d *disk) bodies(s *State) error {
 	return mail.AuditRecords(s.mail, func(found mail.Message, hasReason bool) error {
 		m := newMessage(found)
-		b, err := DecodeBody(d.record(s, KindBody, m.Key))
+		b, err := DecodeBody(d.record(s, record.KindBody, m.Key))
 		if err != nil || b.From != "f" || len(b.Data) != int(m.Size) {
 			return fmt.Errorf("body of %+v: %+v, %w", m, b, err)
 		}
-		if reason := d.record(s, KindReason, m.ReasonKey()); (reason != nil) != hasReason {
+		if reason := d.record(s, record.KindReason, m.ReasonKey()); (reason != nil) != hasReason {
 			return fmt.Errorf("reason of %+v: %q", m, reason)
 		}
 		return nil
@@ -38,9 +38,9 @@ func (d *disk) bodies(s *State) error {
 }
 
 // flushed returns the records of a Flush by kind, with nil for deleted ones.
-func (b *bench) flushed() map[Kind][][]byte {
-	all := make(map[Kind][][]byte)
-	b.r.Flush(func(kind Kind, _, value []byte) { all[kind] = append(all[kind], value) })
+func (b *bench) flushed() map[record.Kind][][]byte {
+	all := make(map[record.Kind][][]byte)
+	b.r.Flush(func(kind record.Kind, _, value []byte) { all[kind] = append(all[kind], value) })
 	return all
 }
 
@@ -50,27 +50,27 @@ func TestBodiesAreFlushedOnce(t *testing.T) {
 	c.Body.Binary = true
 	m := b.send(c)
 	sent := b.wall
-	record, known := b.r.Record(KindBody, m.Key[:])
-	body, err := DecodeBody(record)
+	rec, known := b.r.Record(record.KindBody, m.Key[:])
+	body, err := DecodeBody(rec)
 	if want := (Body{From: "x", Binary: true, Data: []byte("0123456789"), Wall: sent}); err != nil || !known || !reflect.DeepEqual(body, want) {
 		t.Errorf("before the flush: %+v, %v", body, err)
 	}
-	if size := b.r.FlushSize(); size < len(record) {
+	if size := b.r.FlushSize(); size < len(rec) {
 		t.Errorf("only %d bytes to flush", size)
 	}
-	if got := b.flushed()[KindBody]; len(got) != 1 || !bytes.Equal(got[0], record) {
+	if got := b.flushed()[record.KindBody]; len(got) != 1 || !bytes.Equal(got[0], rec) {
 		t.Errorf("flushed: %q", got)
 	}
-	if _, known := b.r.Record(KindBody, m.Key[:]); known || b.r.FlushSize() != 0 {
+	if _, known := b.r.Record(record.KindBody, m.Key[:]); known || b.r.FlushSize() != 0 {
 		t.Error("kept after the flush")
 	}
 	b.nack(1)
-	if got := b.flushed(); len(got[KindBody]) != 0 || len(got[KindReason]) != 1 {
+	if got := b.flushed(); len(got[record.KindBody]) != 0 || len(got[record.KindReason]) != 1 {
 		t.Errorf("after a nack: %q", got)
 	}
 	b.ack(1)
 	got := b.flushed()
-	if !reflect.DeepEqual(got[KindBody], [][]byte{nil}) || !reflect.DeepEqual(got[KindReason], [][]byte{nil}) || len(got[KindMessage]) != 1 {
+	if !reflect.DeepEqual(got[record.KindBody], [][]byte{nil}) || !reflect.DeepEqual(got[record.KindReason], [][]byte{nil}) || len(got[record.KindMessage]) != 1 {
 		t.Errorf("after the ack: %q", got)
 	}
 }
@@ -80,12 +80,12 @@ func TestBodyOfShortLifeIsNotWritten(t *testing.T) {
 	b := newBench(t)
 	m := b.send(newSend(1))
 	b.nack(1)
-	if r, _ := b.r.Record(KindReason, m.Key[:]); string(r[1:]) != "busy" {
+	if r, _ := b.r.Record(record.KindReason, m.Key[:]); string(r[1:]) != "busy" {
 		t.Errorf("reason record %q", r)
 	}
 	b.ack(1)
 	got := b.flushed()
-	if len(got[KindBody]) != 0 || len(got[KindReason]) != 0 || len(got[KindMessage]) != 1 {
+	if len(got[record.KindBody]) != 0 || len(got[record.KindReason]) != 0 || len(got[record.KindMessage]) != 1 {
 		t.Errorf("flushed %q", got)
 	}
 }
@@ -98,31 +98,31 @@ func TestReasonIsThatOfTheLastNack(t *testing.T) {
 	}
 	nack("first")
 	nack("second")
-	record, _ := b.r.Record(KindReason, m.Key[:])
-	if reason, err := DecodeReason(record); err != nil || reason != "second" {
+	rec, _ := b.r.Record(record.KindReason, m.Key[:])
+	if reason, err := DecodeReason(rec); err != nil || reason != "second" {
 		t.Errorf("reason %q, %v", reason, err)
 	}
 	b.flushed()
 	nack("")
-	if record, known := b.r.Record(KindReason, m.Key[:]); record != nil || !known {
+	if record, known := b.r.Record(record.KindReason, m.Key[:]); record != nil || !known {
 		t.Errorf("after a nack without a reason: %q, %v", record, known)
 	}
 }
 
 func TestRecordsOfMailThatDoNotDecode(t *testing.T) {
-	for _, record := range [][]byte{nil, {}, {9}, {record.Version, 2, 0, 0}, {record.Version, 0, 5, 'x'}} {
-		if _, err := DecodeBody(record); !errors.Is(err, ErrMalformed) {
-			t.Errorf("body %q: %v", record, err)
+	for _, rec := range [][]byte{nil, {}, {9}, {record.Version, 2, 0, 0}, {record.Version, 0, 5, 'x'}} {
+		if _, err := DecodeBody(rec); !errors.Is(err, record.ErrMalformed) {
+			t.Errorf("body %q: %v", rec, err)
 		}
 	}
-	if _, err := DecodeReason(nil); !errors.Is(err, ErrMalformed) {
+	if _, err := DecodeReason(nil); !errors.Is(err, record.ErrMalformed) {
 		t.Errorf("reason: %v", err)
 	}
 }
 
 // named is a record of an image.
 type named struct {
-	kind       Kind
+	kind       record.Kind
 	key, value []byte
 }
 
@@ -135,7 +135,7 @@ func imageOfMail(t testing.TB) []named {
 	b.nack(2)
 	b.ack(3)
 	var image []named
-	b.r.Flush(func(kind Kind, key, value []byte) { image = append(image, named{kind, key, value}) })
+	b.r.Flush(func(kind record.Kind, key, value []byte) { image = append(image, named{kind, key, value}) })
 	return image
 }
 
@@ -156,24 +156,24 @@ func TestIncompleteMailIsRefused(t *testing.T) {
 	if err := loadAll(image); err != nil {
 		t.Fatal(err)
 	}
-	tried := make(map[Kind]bool)
+	tried := make(map[record.Kind]bool)
 	for i, rec := range image {
 		without := append(append([]named(nil), image[:i]...), image[i+1:]...)
-		ended := rec.kind == KindMessage && rec.value[1+16] > byte(MessageDead) // an ended message leaves no trace elsewhere
-		if err := loadAll(without); !errors.Is(err, ErrInconsistent) && rec.kind >= KindMailbox && !ended {
+		ended := rec.kind == record.KindMessage && rec.value[1+16] > byte(MessageDead) // an ended message leaves no trace elsewhere
+		if err := loadAll(without); !errors.Is(err, record.ErrInconsistent) && rec.kind >= record.KindMailbox && !ended {
 			t.Errorf("without a record of kind %d: %v", rec.kind, err)
 		}
-		if rec.kind == KindMessage {
+		if rec.kind == record.KindMessage {
 			twice := rec
 			twice.key = bytes.Clone(rec.key)
 			twice.key[15] += 100
-			if err := loadAll(append(image[:len(image):len(image)], twice)); !errors.Is(err, ErrInconsistent) {
+			if err := loadAll(append(image[:len(image):len(image)], twice)); !errors.Is(err, record.ErrInconsistent) {
 				t.Errorf("with a message twice: %v", err)
 			}
 		}
 		tried[rec.kind] = true
 	}
-	for _, kind := range []Kind{KindMailbox, KindMessage, KindBody, KindReason} {
+	for _, kind := range []record.Kind{record.KindMailbox, record.KindMessage, record.KindBody, record.KindReason} {
 		if !tried[kind] {
 			t.Errorf("no record of kind %d", kind)
 		}
@@ -184,21 +184,21 @@ func TestIncompleteMailIsRefused(t *testing.T) {
 // the load fails, or the state can be used.
 func FuzzLoadMail(f *testing.F) {
 	image := imageOfMail(f)
-	sorted := make(map[Kind]named)
+	sorted := make(map[record.Kind]named)
 	for _, rec := range image {
 		sorted[rec.kind] = rec
 	}
-	box, m, floor := sorted[KindMailbox], sorted[KindMessage], []byte{record.Version, 3}
-	f.Add(box.key, box.value, m.key, m.value, m.key, m.value, sorted[KindBody].key, floor)
+	box, m, floor := sorted[record.KindMailbox], sorted[record.KindMessage], []byte{record.Version, 3}
+	f.Add(box.key, box.value, m.key, m.value, m.key, m.value, sorted[record.KindBody].key, floor)
 	f.Fuzz(func(t *testing.T, name, box, key, first, other, second, body, floor []byte) {
 		r := NewReplica("n1")
 		for _, rec := range []named{
-			{KindMeta, []byte(metaKey), (&State{core: core.State{Index: 50, Term: 1, Revision: 50, ClusterMS: 5000}}).appendMeta(nil)},
-			{KindMailbox, name, box},
-			{KindMessage, key, first},
-			{KindMessage, other, second},
-			{KindBody, body, floor},
-			{KindMeta, []byte("floor"), floor},
+			{record.KindMeta, []byte(metaKey), (&State{core: core.State{Index: 50, Term: 1, Revision: 50, ClusterMS: 5000}}).appendMeta(nil)},
+			{record.KindMailbox, name, box},
+			{record.KindMessage, key, first},
+			{record.KindMessage, other, second},
+			{record.KindBody, body, floor},
+			{record.KindMeta, []byte("floor"), floor},
 		} {
 			if r.Load(rec.kind, rec.key, rec.value) != nil {
 				return

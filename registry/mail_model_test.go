@@ -10,8 +10,9 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/mail"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // mailModel is a simple implementation of mailboxes without regard for memory and speed:
@@ -21,13 +22,13 @@ type mailModel struct {
 	now, revision, floor uint64
 	limits               MailLimits
 	ownerLimit, quota    uint64
-	boxes                map[Identity]*modelBox
-	gaps                 map[Identity]modelGap // of mailboxes that were forgotten
-	rung                 []Identity            // by the entry being applied
+	boxes                map[core.Identity]*modelBox
+	gaps                 map[core.Identity]modelGap // of mailboxes that were forgotten
+	rung                 []core.Identity            // by the entry being applied
 }
 
 type modelBox struct {
-	Identity
+	core.Identity
 	made, last, revision uint64
 	messages             []*modelMessage // of which something is known
 	heldUpTo             uint64
@@ -46,22 +47,22 @@ type modelMessage struct {
 
 // mailAnswer is the model's result of one command.
 type mailAnswer struct {
-	code     Code
+	code     core.Code
 	revision uint64
 	mail     MailResult
 }
 
 func (m *mailModel) apply(c Command) mailAnswer {
 	if m.rules < c.rules() {
-		return m.say(RulesTooOld, nil, MailResult{})
+		return m.say(core.RulesTooOld, nil, MailResult{})
 	}
 	switch c := c.(type) {
 	case *LimitOwnerMail:
 		m.ownerLimit = c.Bytes
-		return m.say(OK, nil, MailResult{})
+		return m.say(core.OK, nil, MailResult{})
 	case *SetQuotas:
 		m.quota = c.Quotas.MailBytes
-		return m.say(OK, nil, MailResult{})
+		return m.say(core.OK, nil, MailResult{})
 	case *Deliver:
 		return m.deliver(c)
 	case *DeleteMail:
@@ -105,7 +106,7 @@ func (m *mailModel) charged(ns, sender string) uint64 {
 }
 
 func (m *mailModel) deleteMail(c *DeleteMail) mailAnswer {
-	b := m.boxes[Identity{c.NS, c.Mailbox}]
+	b := m.boxes[core.Identity{NS: c.NS, ID: c.Mailbox}]
 	list, boxes := slices.Concat(b.in(MessagePending), b.in(MessageDead)), map[*modelMessage]*modelBox{}
 	if c.Sender != "" {
 		list, boxes = m.sentBy(c.NS, c.Sender)
@@ -113,16 +114,16 @@ func (m *mailModel) deleteMail(c *DeleteMail) mailAnswer {
 	for _, v := range list {
 		m.expire(cmp.Or(b, boxes[v]), v)
 	}
-	return m.say(OK, nil, MailResult{Acked: len(list)})
+	return m.say(core.OK, nil, MailResult{Acked: len(list)})
 }
 
 // isReliable reports whether mail follows the rules for programs. The model has no people.
-func (m *mailModel) isReliable() bool { return m.rules >= ReliableMailRules }
+func (m *mailModel) isReliable() bool { return m.rules >= core.ReliableMailRules }
 
 func (m *mailModel) discard(c *Discard) mailAnswer {
-	b := m.boxes[Identity{c.NS, c.ID}]
+	b := m.boxes[core.Identity{NS: c.NS, ID: c.ID}]
 	if len(c.Messages) == 0 || !m.known(b, c.Messages) {
-		return m.say(NoMessage, nil, MailResult{})
+		return m.say(core.NoMessage, nil, MailResult{})
 	}
 	var did MailResult
 	for _, id := range c.Messages {
@@ -131,19 +132,19 @@ func (m *mailModel) discard(c *Discard) mailAnswer {
 			did.Acked++
 		}
 	}
-	return m.say(OK, b, did)
+	return m.say(core.OK, b, did)
 }
 
 func (m *mailModel) redeliver(c *Redeliver) mailAnswer {
-	for _, v := range m.boxes[Identity{c.NS, c.ID}].in(MessagePending) {
+	for _, v := range m.boxes[core.Identity{NS: c.NS, ID: c.ID}].in(MessagePending) {
 		if slices.Contains(c.Deliveries, Delivery{v.Offset, v.Attempts}) {
 			v.waiting, v.due = false, 0
 		}
 	}
-	return m.say(OK, nil, MailResult{})
+	return m.say(core.OK, nil, MailResult{})
 }
 
-func (m *mailModel) say(code Code, b *modelBox, did MailResult) mailAnswer {
+func (m *mailModel) say(code core.Code, b *modelBox, did MailResult) mailAnswer {
 	if b != nil {
 		did.Pending = len(b.in(MessagePending))
 	}
@@ -238,7 +239,7 @@ func (m *mailModel) ringAfterBarrier(b *modelBox) func() {
 
 // ringAfterLoss notifies the readers of a pending copy that is about to be dead or expired.
 func (m *mailModel) ringAfterLoss(b *modelBox, v *modelMessage) {
-	if v.copied && v.State == MessagePending && m.rules >= missRules {
+	if v.copied && v.State == MessagePending && m.rules >= core.MissRules {
 		m.ring(b)
 	}
 }
@@ -251,34 +252,34 @@ func (m *mailModel) enqueue(b *modelBox, v *modelMessage) {
 }
 
 func (m *mailModel) send(c *Send) mailAnswer {
-	who, size := Identity{c.NS, c.ID}, uint64(len(c.Body.Data))
+	who, size := core.Identity{NS: c.NS, ID: c.ID}, uint64(len(c.Body.Data))
 	b := m.boxes[who]
 	if v := b.find(c.Message); v != nil {
-		return m.say(Duplicate, b, MailResult{Message: v.Message})
+		return m.say(core.Duplicate, b, MailResult{Message: v.Message})
 	}
 	if m.full(b, size) {
-		return m.say(MailboxFull, nil, MailResult{})
+		return m.say(core.MailboxFull, nil, MailResult{})
 	}
-	if code := m.admit(c.NS, c.Sender, size, []Identity{who}, false); code != OK {
+	if code := m.admit(c.NS, c.Sender, size, []core.Identity{who}, false); code != core.OK {
 		return m.say(code, nil, MailResult{})
 	}
 	b, v := m.add(who, c)
-	return m.say(OK, b, MailResult{Message: v.Message})
+	return m.say(core.OK, b, MailResult{Message: v.Message})
 }
 
 // modelRoom has the members of the one service. They have no owner, so tickets do not reach them from RoomRules on.
-var modelRoom = []Identity{{"a", "x"}, {"a", "y"}}
+var modelRoom = []core.Identity{{NS: "a", ID: "x"}, {NS: "a", ID: "y"}}
 
 func (m *mailModel) deliver(c *Deliver) mailAnswer {
-	home, size := Identity{c.NS, serviceMailbox + c.Service}, uint64(len(c.Body.Data))
+	home, size := core.Identity{NS: c.NS, ID: serviceMailbox + c.Service}, uint64(len(c.Body.Data))
 	members := modelRoom
-	if m.rules >= RoomRules && strings.HasPrefix(c.Sender, SenderOwner) {
+	if m.rules >= core.RoomRules && strings.HasPrefix(c.Sender, SenderOwner) {
 		members = nil
 	}
-	to := slices.DeleteFunc(slices.Clone(members), func(who Identity) bool {
+	to := slices.DeleteFunc(slices.Clone(members), func(who core.Identity) bool {
 		return m.boxes[who].find(c.Message) != nil || m.full(m.boxes[who], size)
 	})
-	if code := m.admit(c.NS, c.Sender, size, to, true); code != OK {
+	if code := m.admit(c.NS, c.Sender, size, to, true); code != core.OK {
 		return m.say(code, nil, MailResult{})
 	}
 	send := &Send{Message: c.Message, TTL: c.TTL, Body: c.Body, Sender: c.Sender, Strict: c.Strict}
@@ -288,11 +289,11 @@ func (m *mailModel) deliver(c *Deliver) mailAnswer {
 		v.copied, v.Key, v.copyKey = true, first.Key, v.Key
 	}
 	for _, who := range members {
-		if b := m.boxes[who]; b != nil && !slices.Contains(to, who) && m.rules >= missRules {
+		if b := m.boxes[who]; b != nil && !slices.Contains(to, who) && m.rules >= core.MissRules {
 			m.ring(b)
 		}
 	}
-	done := m.say(OK, nil, MailResult{})
+	done := m.say(core.OK, nil, MailResult{})
 	m.change(b)
 	m.end(b, first, MessageAcked)
 	return done
@@ -300,7 +301,7 @@ func (m *mailModel) deliver(c *Deliver) mailAnswer {
 
 // capacity checks the limit of all mail and the quota for a message to each of some mailboxes, as if
 // the messages in gone had ended.
-func (m *mailModel) capacity(ns string, size uint64, to []Identity, gone []*modelMessage) Code {
+func (m *mailModel) capacity(ns string, size uint64, to []core.Identity, gone []*modelMessage) core.Code {
 	weigh := func(list []*modelMessage) uint64 { return bodies(list) + messageOverhead*uint64(len(list)) }
 	used := uint64(len(to)) * (size + messageOverhead)
 	total := m.total() + used
@@ -316,15 +317,15 @@ func (m *mailModel) capacity(ns string, size uint64, to []Identity, gone []*mode
 	}
 	switch {
 	case total-weigh(gone) > m.limits.TotalBytes:
-		return MailboxFull
+		return core.MailboxFull
 	case m.quota != 0 && used-weigh(gone) > m.quota:
-		return OverQuota
+		return core.OverQuota
 	}
-	return OK
+	return core.OK
 }
 
 // admit drops an owner's copies until a message, or a copy, fits into each of some mailboxes.
-func (m *mailModel) admit(ns, sender string, size uint64, to []Identity, copied bool) Code {
+func (m *mailModel) admit(ns, sender string, size uint64, to []core.Identity, copied bool) core.Code {
 	if sender != "owner:ann" {
 		return m.capacity(ns, size, to, nil)
 	}
@@ -333,20 +334,20 @@ func (m *mailModel) admit(ns, sender string, size uint64, to []Identity, copied 
 	limit, need := cmp.Or(m.ownerLimit, DefaultOwnerMail), uint64(len(to))*(size+ChargeOverhead)
 	kept := m.charged(ns, sender) - bodies(copies) - uint64(len(copies))*ChargeOverhead
 	switch code := m.capacity(ns, size, to, copies); {
-	case code != OK:
+	case code != core.OK:
 		return code
 	case !copied && kept+need > limit/2:
-		return OwnerWaitingFull
+		return core.OwnerWaitingFull
 	case kept+need > limit:
-		return OwnerMailTooLarge
+		return core.OwnerMailTooLarge
 	}
 	for ; ; copies = copies[1:] {
 		code := m.capacity(ns, size, to, nil)
 		if m.charged(ns, sender)+need > limit {
-			code = OwnerMailFull
+			code = core.OwnerMailFull
 		}
-		if code == OK {
-			return OK
+		if code == core.OK {
+			return core.OK
 		}
 		v := copies[0]
 		if v.State == MessagePending && !v.requeued && v.until-v.ttl+CopyGraceMS > m.now {
@@ -356,7 +357,7 @@ func (m *mailModel) admit(ns, sender string, size uint64, to []Identity, copied 
 	}
 }
 
-func (m *mailModel) add(who Identity, c *Send) (*modelBox, *modelMessage) {
+func (m *mailModel) add(who core.Identity, c *Send) (*modelBox, *modelMessage) {
 	b, size := m.boxes[who], len(c.Body.Data)
 	if b == nil {
 		b = &modelBox{Identity: who, made: m.revision + 1, last: m.floor}
@@ -379,16 +380,16 @@ func (m *mailModel) known(b *modelBox, ids []MessageID) bool {
 }
 
 func (m *mailModel) ack(c *Ack) mailAnswer {
-	b := m.boxes[Identity{c.NS, c.ID}]
+	b := m.boxes[core.Identity{NS: c.NS, ID: c.ID}]
 	last := m.floor
 	if b != nil {
 		last = b.last
 	}
 	if c.UpTo > last {
-		return m.say(BeyondEnd, nil, MailResult{})
+		return m.say(core.BeyondEnd, nil, MailResult{})
 	}
 	if !m.known(b, c.Messages) {
-		return m.say(NoMessage, nil, MailResult{})
+		return m.say(core.NoMessage, nil, MailResult{})
 	}
 	acked := 0
 	defer m.ringAfterBarrier(b)()
@@ -400,7 +401,7 @@ func (m *mailModel) ack(c *Ack) mailAnswer {
 			m.end(b, v, MessageAcked)
 		}
 	}
-	return m.say(OK, b, MailResult{Acked: acked})
+	return m.say(core.OK, b, MailResult{Acked: acked})
 }
 
 func (m *mailModel) end(b *modelBox, v *modelMessage, state MessageState) {
@@ -455,9 +456,9 @@ func (m *mailModel) forget(b *modelBox, v *modelMessage) {
 }
 
 func (m *mailModel) nack(c *Nack) mailAnswer {
-	b := m.boxes[Identity{c.NS, c.ID}]
+	b := m.boxes[core.Identity{NS: c.NS, ID: c.ID}]
 	if !m.known(b, c.Messages) {
-		return m.say(NoMessage, nil, MailResult{})
+		return m.say(core.NoMessage, nil, MailResult{})
 	}
 	defer m.ringAfterBarrier(b)()
 	var did MailResult
@@ -493,24 +494,24 @@ func (m *mailModel) nack(c *Nack) mailAnswer {
 	for dead := b.in(MessageDead); !m.isReliable() && len(dead) > int(m.limits.Dead); dead = b.in(MessageDead) {
 		m.expire(b, slices.MinFunc(dead, func(x, y *modelMessage) int { return cmp.Compare(x.until, y.until) }))
 	}
-	a := m.say(OK, b, did)
+	a := m.say(core.OK, b, did)
 	a.revision = revision
 	return a
 }
 
 func (m *mailModel) requeue(c *Requeue) mailAnswer {
-	b := m.boxes[Identity{c.NS, c.ID}]
+	b := m.boxes[core.Identity{NS: c.NS, ID: c.ID}]
 	v := b.find(c.Message)
 	if v == nil || v.State != MessageDead {
-		return m.say(NoMessage, nil, MailResult{})
+		return m.say(core.NoMessage, nil, MailResult{})
 	}
 	if !v.retained && m.full(b, uint64(v.Size)) {
-		return m.say(MailboxFull, nil, MailResult{})
+		return m.say(core.MailboxFull, nil, MailResult{})
 	}
 	m.change(b)
 	m.enqueue(b, v)
 	v.requeued = true
-	return m.say(OK, b, MailResult{Message: v.Message})
+	return m.say(core.OK, b, MailResult{Message: v.Message})
 }
 
 func (m *mailModel) expire(b *modelBox, v *modelMessage) {
@@ -576,7 +577,7 @@ func (m *mailModel) keepGap(b *modelBox) {
 	}
 	m.gaps[b.Identity] = modelGap{Gap: Gap{slices.Min(b.dropped), slices.Max(b.dropped)}, revision: b.revision}
 	if len(m.gaps) > gapsPerIdle*int(m.limits.Idle) {
-		who := slices.MinFunc(slices.Collect(maps.Keys(m.gaps)), func(a, b Identity) int {
+		who := slices.MinFunc(slices.Collect(maps.Keys(m.gaps)), func(a, b core.Identity) int {
 			return cmp.Compare(m.gaps[a].revision, m.gaps[b].revision)
 		})
 		delete(m.gaps, who)
@@ -600,7 +601,7 @@ func sooner(b *modelBox, v *modelMessage, c *modelBox, w *modelMessage) bool {
 }
 
 // read answers as State.TimelyMessages does.
-func (m *mailModel) read(who Identity, after uint64, limit int, now uint64) MessagePage {
+func (m *mailModel) read(who core.Identity, after uint64, limit int, now uint64) MessagePage {
 	b := m.boxes[who]
 	p := MessagePage{Next: after}
 	cut, last := false, ^uint64(0)
@@ -658,9 +659,9 @@ func TestMailIsTheModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := newState()
 		limits := drawMailLimits(t)
-		rules := min(rapid.Uint32Range(0, LatestRules+2).Draw(t, "rules"), LatestRules)
+		rules := min(rapid.Uint32Range(0, core.LatestRules+2).Draw(t, "rules"), core.LatestRules)
 		s.apply(Position{1, 1}, &Entry{Commands: []Command{&SetRules{Level: rules}, &Serve{Term: 1, Retention: Retention{Mail: limits}}}})
-		m := &mailModel{rules: rules, limits: MailLimits(mail.Limits(limits).WithDefaults()), boxes: make(map[Identity]*modelBox), gaps: make(map[Identity]modelGap)}
+		m := &mailModel{rules: rules, limits: MailLimits(mail.Limits(limits).WithDefaults()), boxes: make(map[core.Identity]*modelBox), gaps: make(map[core.Identity]modelGap)}
 		for _, who := range modelRoom {
 			s.apply(Position{s.core.Index + 1, 1}, &Entry{Commands: []Command{&Grant{NS: who.NS, ID: who.ID, TTL: 10_000, Spec: Spec{Service: "room"}}}})
 			m.revision++
@@ -670,7 +671,7 @@ func TestMailIsTheModel(t *testing.T) {
 			for range rapid.IntRange(0, 4).Draw(t, "commands") {
 				e.Commands = append(e.Commands, drawMailCommand(t, 0))
 			}
-			if rules >= PresenceRules {
+			if rules >= core.PresenceRules {
 				drawRoomMail(t, &e, s.core.Index)
 			}
 			compareMail(t, s.apply(Position{Index: s.core.Index + 1, Term: 1}, &e), m, &e)
@@ -752,7 +753,7 @@ func compareBoxes(t *rapid.T, s *State, m *mailModel) {
 }
 
 func comparePage(t *rapid.T, s *State, m *mailModel) {
-	who := Identity{someNS.Draw(t, "read ns"), rapid.SampledFrom([]string{"x", "x", "y"}).Draw(t, "read id")}
+	who := core.Identity{NS: someNS.Draw(t, "read ns"), ID: rapid.SampledFrom([]string{"x", "x", "y"}).Draw(t, "read id")}
 	after, limit := rapid.Uint64Range(0, 9).Draw(t, "after"), rapid.IntRange(1, 4).Draw(t, "limit")
 	now := m.now + rapid.Uint64Range(0, 500).Draw(t, "later")
 	if got, want := s.TimelyMessages(who.NS, who.ID, after, limit, now), m.read(who, after, limit, now); !reflect.DeepEqual(got, want) {

@@ -3,10 +3,12 @@ package registry
 import (
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func TestAckUpToEndsANackedMessageOnlyAfterItsRedelivery(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: RedeliveryRules - 1})
+	b := newBenchAt(t, &SetRules{Level: core.RedeliveryRules - 1})
 	b.send(newSend(1))
 	nack := &Nack{NS: "ns", ID: "m", Messages: messageIDs(1)}
 	read := func() *Redeliver {
@@ -22,17 +24,17 @@ func TestAckUpToEndsANackedMessageOnlyAfterItsRedelivery(t *testing.T) {
 	}
 	first := &Redeliver{NS: "ns", ID: "m", Deliveries: []Delivery{{1, 1}}}
 
-	b.wantCode(OK, nack)
+	b.wantCode(core.OK, nack)
 	if read() != nil {
 		t.Error("a command is proposed that older nodes cannot decode")
 	}
-	b.wantCode(RulesTooOld, first)
+	b.wantCode(core.RulesTooOld, first)
 	wantAcked("at the old level", 0)
-	b.wantCode(OK, &SetRules{Level: RedeliveryRules})
+	b.wantCode(core.OK, &SetRules{Level: core.RedeliveryRules})
 	wantAcked("due, but not delivered", 0)
-	b.wantCode(OK, read(), nack, first)
+	b.wantCode(core.OK, read(), nack, first)
 	wantAcked("nacked again before a late Redeliver", 0)
-	b.wantCode(OK, read())
+	b.wantCode(core.OK, read())
 	if read() != nil {
 		t.Error("one redelivery is recorded twice")
 	}

@@ -4,8 +4,9 @@ import (
 	"cmp"
 	"encoding/binary"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/mail"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // The prefixes of a sender. Mail without a sender is charged to "".
@@ -22,7 +23,7 @@ const ChargeOverhead = mail.ChargeOverhead
 // rulesWithSender returns the rules level of a command that needs the given one without a sender.
 func rulesWithSender(level uint32, sender string) uint32 {
 	if sender != "" {
-		return SenderRules
+		return core.SenderRules
 	}
 	return level
 }
@@ -76,7 +77,7 @@ type LimitOwnerMail struct {
 	Bytes uint64 // 0 takes DefaultOwnerMail
 }
 
-func (*LimitOwnerMail) rules() uint32  { return SenderRules }
+func (*LimitOwnerMail) rules() uint32  { return core.SenderRules }
 func (*LimitOwnerMail) effect() effect { return changesRecords }
 func (*LimitOwnerMail) size() int      { return fixedSize }
 
@@ -90,7 +91,7 @@ func (*LimitOwnerMail) decode(r *reader, _ commandKind) Command {
 
 func (c *LimitOwnerMail) apply(s *State) Result {
 	s.policy.Limits.OwnerMail = c.Bytes
-	return s.unchangedResult(OK)
+	return s.unchangedResult(core.OK)
 }
 
 // OwnerMailLimit returns the limit of LimitOwnerMail, in bytes. It has no effect below SenderRules.
@@ -116,9 +117,9 @@ type DeleteMail struct {
 
 func (c *DeleteMail) rules() uint32 {
 	if c.Message != nil {
-		return FleetRules
+		return core.FleetRules
 	}
-	return SenderRules
+	return core.SenderRules
 }
 
 func (*DeleteMail) effect() effect { return changesRecords }

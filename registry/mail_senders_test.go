@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 var someSender = rapid.SampledFrom([]string{"", "", "", "owner:ann", "owner:ann", "token:t"})
@@ -33,7 +34,7 @@ const each = 10 + ChargeOverhead
 // newSenderMail returns a bench on which an owner may have that many messages and copies.
 func newSenderMail(t *testing.T, messages uint64) ownerMail {
 	b := newOwnerMail(t)
-	b.entry(&SetRules{Level: SenderRules}, &LimitOwnerMail{Bytes: messages * each})
+	b.entry(&SetRules{Level: core.SenderRules}, &LimitOwnerMail{Bytes: messages * each})
 	return b
 }
 
@@ -46,7 +47,7 @@ func sentBy(sender string, c *Deliver) *Deliver {
 func (b ownerMail) enter(owner string, ids ...string) {
 	b.t.Helper()
 	for _, id := range ids {
-		b.expect(OK, &Grant{NS: "ns", ID: id, TTL: 10_000, Spec: Spec{Owner: owner, Service: "room"}})
+		b.expect(core.OK, &Grant{NS: "ns", ID: id, TTL: 10_000, Spec: Spec{Owner: owner, Service: "room"}})
 	}
 }
 
@@ -91,14 +92,14 @@ func TestChargeLastsAsLongAsTheCopy(t *testing.T) {
 	b.charges("=1 owner:ann=5 token:t=3")
 	b.uses((*Replica).ScanRecipients, "bob=1 bob=1 bob=2 bob=2 bob=2 cy=1")
 
-	b.expect(OK, &Nack{NS: "ns", ID: "tab", Messages: messageIDs(2)})
+	b.expect(core.OK, &Nack{NS: "ns", ID: "tab", Messages: messageIDs(2)})
 	b.restart(b.saved(), Restoration{At: Position{b.at.Index + 1, 1}, ClusterID: "other"})
 	b.charges("=1 owner:ann=5 token:t=3")
-	b.expect(OK, &Requeue{NS: "ns", ID: "tab", Message: messageID(2)})
+	b.expect(core.OK, &Requeue{NS: "ns", ID: "tab", Message: messageID(2)})
 	b.charges("=1 owner:ann=5 token:t=3")
 
 	b.acknowledge("phone", 2) // and with it the original
-	b.expect(OK, &Evict{NS: "ns", ID: "desk"})
+	b.expect(core.OK, &Evict{NS: "ns", ID: "desk"})
 	b.charges("=1 owner:ann=2 token:t=2")
 	b.passTime(time.Minute)
 	b.charges("=1 owner:ann=2")
@@ -112,7 +113,7 @@ func TestIdleRecipientsCannotSilenceASender(t *testing.T) {
 	b.deliver(sentBy("owner:ann", toRoom(1)), 4, 0)
 	b.acknowledge("bob", 1)
 	b.deliver(sentBy("owner:ann", toRoom(2)), 4, 0)
-	b.expect(OwnerMailFull, sentBy("owner:ann", toRoom(3)))
+	b.expect(core.OwnerMailFull, sentBy("owner:ann", toRoom(3)))
 	b.shows("e1", 1, 2)
 	b.deliver(sentBy("owner:bob", toRoom(50)), 4, 0)
 	b.acknowledge("bob", 2, 50)
@@ -129,12 +130,12 @@ func TestIdleRecipientsCannotSilenceASender(t *testing.T) {
 
 func TestOwnCopiesGiveWayToSharedLimits(t *testing.T) {
 	const nine = 9 * (10 + messageOverhead)
-	for full, limit := range map[Code]Command{
-		OverQuota:   &SetQuotas{Quotas{MailBytes: nine}},
-		MailboxFull: &Serve{Term: 1, ClusterID: "c", Retention: Retention{Mail: MailLimits{TotalBytes: nine + 3*mailboxOverhead}}},
+	for full, limit := range map[core.Code]Command{
+		core.OverQuota:   &SetQuotas{Quotas{MailBytes: nine}},
+		core.MailboxFull: &Serve{Term: 1, ClusterID: "c", Retention: Retention{Mail: MailLimits{TotalBytes: nine + 3*mailboxOverhead}}},
 	} {
 		b := newSenderMail(t, 100)
-		b.expect(OK, limit)
+		b.expect(core.OK, limit)
 		b.enter("eve", "e1", "e2")
 		b.deliver(sentBy("owner:ann", toOwner("cy", 100)), 0, 0)
 		for n, sender := range []string{"owner:bob", "token:t", "owner:ann", "owner:ann"} {
@@ -173,13 +174,13 @@ func TestOwnerMailRefusals(t *testing.T) {
 	b.enter("bob", "b1", "b2", "b3")
 	b.deliver(sentBy("owner:ann", toOwner("cy", 1)), 0, 0)
 	b.deliver(sentBy("owner:ann", toOwner("di", 2)), 0, 0)
-	b.expect(OwnerWaitingFull, sentBy("owner:ann", toOwner("ed", 3)))
-	b.expect(Duplicate, sentBy("owner:ann", toOwner("di", 2)))
-	b.expect(OwnerMailTooLarge, sentBy("owner:ann", toRoom(4)))
+	b.expect(core.OwnerWaitingFull, sentBy("owner:ann", toOwner("ed", 3)))
+	b.expect(core.Duplicate, sentBy("owner:ann", toOwner("di", 2)))
+	b.expect(core.OwnerMailTooLarge, sentBy("owner:ann", toRoom(4)))
 	for n := range 5 {
 		b.deliver(sentBy("token:t", toRoom(10+n)), 3, 0)
 	}
-	b.expect(OK, &LimitOwnerMail{Bytes: NoOwnerMailLimit})
+	b.expect(core.OK, &LimitOwnerMail{Bytes: NoOwnerMailLimit})
 	b.deliver(sentBy("owner:ann", toRoom(4)), 3, 0)
 	b.charges("owner:ann=5 token:t=15")
 }
@@ -200,7 +201,7 @@ func TestNewDeviceGetsAllWaitingMailAfterTheLimitIsLowered(t *testing.T) {
 	for n := range 3 {
 		b.deliver(sentBy("owner:ann", toOwner("bob", 1+n)), 0, 0)
 	}
-	b.expect(OK, &LimitOwnerMail{Bytes: 2 * each})
+	b.expect(core.OK, &LimitOwnerMail{Bytes: 2 * each})
 	for _, device := range []string{"phone", "tab", "desk"} {
 		b.enter("bob", device)
 		b.shows(device, 1, 2, 3)
@@ -233,7 +234,7 @@ func TestOwnerMailHasNoLimitBelowSenderRules(t *testing.T) {
 	for n := range 3 {
 		b.deliver(toRoom(n+1), 2, 0)
 	}
-	b.expect(RulesTooOld, sentBy("owner:ann", toRoom(9)))
+	b.expect(core.RulesTooOld, sentBy("owner:ann", toRoom(9)))
 }
 
 func TestDeleteMailSelects(t *testing.T) {
@@ -256,18 +257,18 @@ func TestDeleteMailSelects(t *testing.T) {
 		b.deliver(sentBy("owner:ann", toOwner("bob", 1)), 1, 0)
 		b.deliver(sentBy("owner:ann", toOwner("never", 2)), 0, 0)
 		b.deliver(sentBy("token:t", toRoom(3)), 2, 0)
-		b.expect(OK, &Nack{NS: "ns", ID: "phone", Messages: messageIDs(3)})
-		b.expect(OK, &Send{NS: "ns", ID: "job", Message: messageID(4), TTL: 60_000, Body: toRoom(0).Body, Sender: "owner:ann"})
+		b.expect(core.OK, &Nack{NS: "ns", ID: "phone", Messages: messageIDs(3)})
+		b.expect(core.OK, &Send{NS: "ns", ID: "job", Message: messageID(4), TTL: 60_000, Body: toRoom(0).Body, Sender: "owner:ann"})
 		b.deliver(toOwner("di", 5), 0, 0)
 
 		tt.c.NS = "ns"
-		if done := b.expect(OK, &tt.c).Mail; done.Acked != tt.deleted || done.Pending != 0 {
+		if done := b.expect(core.OK, &tt.c).Mail; done.Acked != tt.deleted || done.Pending != 0 {
 			t.Errorf("%+v: %+v", tt.c, done)
 		}
 		b.reload()
 		b.charges(tt.left)
 		b.hasGap("phone", tt.deleted > 1)
-		b.expect(Duplicate, sentBy("owner:ann", toOwner("bob", 1)))
+		b.expect(core.Duplicate, sentBy("owner:ann", toOwner("bob", 1)))
 	}
 }
 
@@ -286,13 +287,13 @@ func crowdedBench(t *testing.T) (b ownerMail, copies int) {
 func TestDeleteMailDoesBoundedWork(t *testing.T) {
 	b, copies := crowdedBench(t)
 	results := b.entry(slices.Repeat([]Command{&DeleteMail{NS: "ns", Sender: "owner:ann"}}, deliverSteps/MaxDeleted+1)...).Results
-	if first, last := results[0].Mail, results[len(results)-1]; first.Acked != MaxDeleted || first.Pending != copies-MaxDeleted || last.Code != Busy {
+	if first, last := results[0].Mail, results[len(results)-1]; first.Acked != MaxDeleted || first.Pending != copies-MaxDeleted || last.Code != core.Busy {
 		t.Errorf("the first command did %+v, the last has code %d", first, last.Code)
 	}
 	for n := range MaxDeleted + 1 {
 		b.entry(&Send{NS: "ns", ID: "job", Message: MessageID{byte(n), byte(n >> 8)}, TTL: 1 << 30})
 	}
-	if done := b.expect(OK, &DeleteMail{NS: "ns", Mailbox: "job"}).Mail; done.Acked != MaxDeleted || done.Pending != 1 {
+	if done := b.expect(core.OK, &DeleteMail{NS: "ns", Mailbox: "job"}).Mail; done.Acked != MaxDeleted || done.Pending != 1 {
 		t.Errorf("of a mailbox: %+v", done)
 	}
 }
@@ -301,7 +302,7 @@ func TestLoweredLimitIsReachedInSteps(t *testing.T) {
 	b, _ := crowdedBench(t)
 	b.entry(&LimitOwnerMail{Bytes: MaxRecipients * each})
 	b.passTime(CopyGraceMS * time.Millisecond)
-	b.expect(Busy, sentBy("owner:ann", toRoom(7)))
+	b.expect(core.Busy, sentBy("owner:ann", toRoom(7)))
 	b.deliver(sentBy("owner:ann", toRoom(7)), MaxRecipients, 0)
 	b.charges("owner:ann=1000")
 }

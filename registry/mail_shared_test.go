@@ -6,7 +6,9 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 var someRecipient = rapid.SampledFrom([]string{"ann", "ann", "bob", ""})
@@ -46,7 +48,7 @@ func TestDevicesGetTheMailOfTheirOwner(t *testing.T) {
 		d, r := &disk{records: make(map[string][]byte)}, NewReplica("n1")
 		r.mail.LimitCatchUp(steps)
 		serve := &Serve{Term: 1, ClusterID: "c"}
-		e := Entry{Commands: []Command{&SetRules{Level: rapid.SampledFrom([]uint32{SenderRules, PresenceRules}).Draw(t, "rules")}, serve}}
+		e := Entry{Commands: []Command{&SetRules{Level: rapid.SampledFrom([]uint32{core.SenderRules, core.PresenceRules}).Draw(t, "rules")}, serve}}
 		if tight {
 			serve.Retention.Mail = drawMailLimits(t)
 			e.Commands = append(e.Commands, &LimitOwnerMail{Bytes: 5 * ChargeOverhead})
@@ -83,7 +85,7 @@ func checkDevices(t *rapid.T, d *disk, s *State, complete bool) {
 	for _, id := range []string{"x", "y", "z", "zz"} {
 		l, alive := s.Lease("a", id)
 		for _, m := range slices.Concat(s.Messages("a", id, 0, 100, 1<<62).Messages, s.DeadLetters("a", id, 0, 100)) {
-			body, err := DecodeBody(d.record(s, KindBody, m.Key))
+			body, err := DecodeBody(d.record(s, record.KindBody, m.Key))
 			if err != nil || body.Owner != "" && body.Owner != l.Spec.Owner || body.Service != "" && !alive {
 				t.Fatalf("%s, of owner %q, reads %+v (%v)", id, l.Spec.Owner, body, err)
 			}

@@ -4,16 +4,19 @@ import (
 	"fmt"
 	"runtime"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // The tombstones that remain belong to a few mailboxes, so they lie in every chunk of the slab.
 func TestDeletedMailReturnsItsMemory(t *testing.T) {
 	const members, messages = 200, 500
 	b := newOwnerMail(t)
-	b.entry(&SetRules{Level: ReliableMailRules})
+	b.entry(&SetRules{Level: core.ReliableMailRules})
 	b.fillRoom(members, func(i int) string { return fmt.Sprint(i) })
 	flushedHeap := func() int {
-		b.r.Flush(func(Kind, []byte, []byte) {})
+		b.r.Flush(func(record.Kind, []byte, []byte) {})
 		return int(heap())
 	}
 	empty := flushedHeap()

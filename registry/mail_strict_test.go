@@ -6,14 +6,16 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func drawStrict(t *rapid.T) bool { return rapid.IntRange(0, 3).Draw(t, "strict") == 3 }
 
 func newStrictMail(t *testing.T, limits MailLimits) ownerMail {
 	b := newOwnerMail(t)
-	b.expect(RulesTooOld, strictly(toOwner("valve", 1)))
-	b.entry(&SetRules{Level: StrictRules})
+	b.expect(core.RulesTooOld, strictly(toOwner("valve", 1)))
+	b.entry(&SetRules{Level: core.StrictRules})
 	b.entry(&Serve{Term: 1, Retention: Retention{Mail: limits}})
 	return b
 }
@@ -25,10 +27,10 @@ func strictly(c *Deliver) *Deliver {
 
 func TestStrictMessageHoldsBackEachDeviceSeparately(t *testing.T) {
 	b := newStrictMail(t, MailLimits{})
-	b.expect(OK, deviceGrant("a", "valve"))
+	b.expect(core.OK, deviceGrant("a", "valve"))
 	b.deliver(strictly(toOwner("valve", 1)), 1, 0)
 	b.deliver(toOwner("valve", 2), 1, 0)
-	b.expect(OK, deviceGrant("b", "valve"))
+	b.expect(core.OK, deviceGrant("b", "valve"))
 	b.shows("a", 1)
 	b.acknowledge("a", 1)
 	b.shows("a", 2)
@@ -42,12 +44,12 @@ func TestFailedStrictMessageDoesNotReachTheNextDevice(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newStrictMail(t, MailLimits{MaxAttempts: 1})
-			b.expect(OK, deviceGrant("a", "valve"))
+			b.expect(core.OK, deviceGrant("a", "valve"))
 			b.deliver(strictly(toOwner("valve", 1)), 1, 0)
-			b.expect(OK, fail)
+			b.expect(core.OK, fail)
 			b.deliver(toOwner("valve", 2), 1, 0)
 			b.acknowledge("a", 2)
-			b.expect(OK, deviceGrant("b", "valve"))
+			b.expect(core.OK, deviceGrant("b", "valve"))
 			b.shows("b")
 		})
 	}
@@ -65,11 +67,11 @@ func TestNothingOvertakesAStrictMessageThatDidNotFit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newStrictMail(t, MailLimits{Bytes: 15})
-			b.expect(OK, deviceGrant("m", "valve"))
-			b.expect(OK, newSend(9))
+			b.expect(core.OK, deviceGrant("m", "valve"))
+			b.expect(core.OK, newSend(9))
 			b.deliver(strictly(toOwner("valve", 1)), 0, 1)
 			b.deliver(small(2), 0, 1)
-			b.expect(OK, free)
+			b.expect(core.OK, free)
 			b.deliver(small(3), 1, 0)
 			b.shows("m", 1)
 			b.acknowledge("m", 1)
@@ -82,18 +84,18 @@ func TestMessageIsRefusedBeforeItsPredecessor(t *testing.T) {
 	b := newStrictMail(t, MailLimits{})
 	direct, room := newSend(2), toRoom(2)
 	direct.After, room.After = messageID(1), messageID(1)
-	b.wantCode(NoMessage, direct, room)
-	b.wantCode(OK, newSend(1), direct, toRoom(1), room)
+	b.wantCode(core.NoMessage, direct, room)
+	b.wantCode(core.OK, newSend(1), direct, toRoom(1), room)
 }
 
 func TestMailboxRecordsLostRoomMessages(t *testing.T) {
 	b := newStrictMail(t, MailLimits{Messages: 1, MaxAttempts: 1})
-	device := b.expect(OK, deviceGrant("m", "ann"))
+	device := b.expect(core.OK, deviceGrant("m", "ann"))
 	b.join("m.1", device)
 	misses := func(want []string, commands ...Command) {
 		t.Helper()
 		before := b.r.core.Revision
-		b.wantCode(OK, commands...)
+		b.wantCode(core.OK, commands...)
 		b.check()
 		var got []string
 		for _, m := range b.r.MailMisses("ns", "m", before) {
@@ -134,7 +136,7 @@ func TestOnlyAcksThatHoldNothingUpWaitForTheCrowd(t *testing.T) {
 		{&Ack{NS: "ns", ID: "0", Messages: messageIDs(2)}, false},
 		{&Send{NS: "ns", ID: "0", TTL: 60_000}, false},
 	} {
-		if b.expect(OK, step.command); b.r.IsCrowdAck(&Ack{NS: "ns", ID: "0"}) != step.want || b.r.IsCrowdAck(&Ack{NS: "ns", ID: "1"}) {
+		if b.expect(core.OK, step.command); b.r.IsCrowdAck(&Ack{NS: "ns", ID: "0"}) != step.want || b.r.IsCrowdAck(&Ack{NS: "ns", ID: "1"}) {
 			t.Errorf("step %d: want %v", i, step.want)
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // sentMessage names a message of the script.
@@ -44,7 +46,7 @@ func (b *bench) fitTombstones(configured Retention, capacity uint64) {
 
 func newServingBench(t *testing.T) *bench {
 	c := newTickingBench(t)
-	c.entry(&SetRules{Level: LatestRules})
+	c.entry(&SetRules{Level: core.LatestRules})
 	return c.bench
 }
 

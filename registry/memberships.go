@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // These limits are part of the rules. They bound the work for clients that merge leases themselves
@@ -25,7 +27,7 @@ func isTab(l *Lease) bool { return l.Spec.Parent.SameOwner || writesOf(l).seq !=
 type memberships struct{ s *State }
 
 func (m memberships) covers(spec *Spec) bool {
-	return spec.Owner != "" && spec.Service != "" && m.s.core.Rules >= MetaOrderRules
+	return spec.Owner != "" && spec.Service != "" && m.s.core.Rules >= core.MetaOrderRules
 }
 
 // leasesOf returns the leases of a member, without the one whose epoch is except; 0 leaves out none.
@@ -41,7 +43,7 @@ func (m memberships) leasesOf(who member, except uint64) (found []Lease, complet
 		return nil, false
 	}
 	for _, slot := range s.leasesOf(o) {
-		if l := s.leases.At(slot); l.Group == group && l.Epoch != except && (l.IsPersonal() || s.core.Rules < RoomRules) {
+		if l := s.leases.At(slot); l.Group == group && l.Epoch != except && (l.IsPersonal() || s.core.Rules < core.RoomRules) {
 			found = append(found, s.leaseCopy(slot))
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // The script says which write of each key is the latest. MergeMeta must agree, and so must clients that
@@ -18,7 +20,7 @@ func TestLatestWriteOfEachKeyWins(t *testing.T) {
 		at              int64
 	}
 	rapid.Check(t, func(rt *rapid.T) {
-		b, saved := newBenchAt(t, &SetRules{Level: MetaOrderRules}), &disk{records: make(map[string][]byte)}
+		b, saved := newBenchAt(t, &SetRules{Level: core.MetaOrderRules}), &disk{records: make(map[string][]byte)}
 		epochs, seqs, metaChanged := map[string]uint64{}, map[string]uint64{}, map[string]uint64{}
 		var script []write
 		var former map[string]string
@@ -103,7 +105,7 @@ func TestMetaWritesCostAtMostOneEvent(t *testing.T) {
 			r, _ := b.applyOne(&Grant{NS: "ns", ID: id, TTL: 1000, Spec: Spec{Owner: "ann", Service: "doc", Meta: []Pair{{"old", id}, {"x", id}}}})
 			epochs[id] = r.Lease.Epoch
 		}
-		b.entry(&SetRules{Level: MetaOrderRules})
+		b.entry(&SetRules{Level: core.MetaOrderRules})
 		for i, step := range []struct {
 			id, value string
 			events    int

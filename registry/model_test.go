@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // model is a simple registry without regard for memory and speed. It has a map of leases
@@ -20,13 +21,13 @@ type model struct {
 	cluster        string
 	wall           int64
 	time           uint64 // of the cluster
-	leases         map[Identity]*modelLease
+	leases         map[core.Identity]*modelLease
 	ended          []modelEnd // oldest first
 	holds          map[serviceName]*modelHold
 	rules          uint32
 	contenders     map[uint64]*modelSlot // by epoch
 	blocked        []*modelSlot
-	past           []map[Identity]Lease // what lived at the end of each revision but the present one
+	past           []map[core.Identity]Lease // what lived at the end of each revision but the present one
 }
 
 type modelHold struct {
@@ -48,7 +49,7 @@ type modelEnd struct {
 
 // answer is the model's result of one command.
 type answer struct {
-	code            Code
+	code            core.Code
 	revision        uint64
 	epoch           uint64 // of the lease in the result
 	current         uint64
@@ -68,7 +69,7 @@ func (m *model) apply(c Command) answer {
 	case *Contend:
 		return m.contend(c)
 	case *Renew:
-		a := m.say(OK)
+		a := m.say(core.OK)
 		for i := range c.Beats.Len() {
 			epoch, seq := c.Beats.At(i)
 			b := m.renew(c.NS, epoch, seq)
@@ -92,20 +93,22 @@ func (m *model) apply(c Command) answer {
 		return m.endHolds(c)
 	case *Serve:
 		if c.Term != m.term {
-			return m.say(WrongTerm)
+			return m.say(core.WrongTerm)
 		}
 		if m.cluster != "" && m.cluster != c.ClusterID {
-			return m.say(ForeignCluster)
+			return m.say(core.ForeignCluster)
 		}
 		m.cluster = c.ClusterID
 	}
-	return m.say(OK)
+	return m.say(core.OK)
 }
 
-func (m *model) say(code Code) answer { return answer{code: code, revision: m.revision, silent: true} }
+func (m *model) say(code core.Code) answer {
+	return answer{code: code, revision: m.revision, silent: true}
+}
 
 func (m *model) event(kind EventType, epoch uint64) answer {
-	return answer{code: OK, revision: m.revision, event: kind, epoch: epoch}
+	return answer{code: core.OK, revision: m.revision, event: kind, epoch: epoch}
 }
 
 // next begins a new revision.
@@ -115,8 +118,8 @@ func (m *model) next() {
 }
 
 // present returns copies of all live leases.
-func (m *model) present() map[Identity]Lease {
-	live := make(map[Identity]Lease, len(m.leases))
+func (m *model) present() map[core.Identity]Lease {
+	live := make(map[core.Identity]Lease, len(m.leases))
 	for who, l := range m.leases {
 		live[who] = l.Lease
 	}
@@ -124,11 +127,11 @@ func (m *model) present() map[Identity]Lease {
 }
 
 func (m *model) grant(c *Grant) answer {
-	who := Identity{c.NS, c.ID}
+	who := core.Identity{NS: c.NS, ID: c.ID}
 	l := m.leases[who]
 	if c.Key != "" {
 		if l != nil && l.key == c.Key {
-			a := m.say(Duplicate)
+			a := m.say(core.Duplicate)
 			a.epoch, a.revision, a.replaced = l.Epoch, l.Epoch, l.replaced
 			return a
 		}
@@ -139,7 +142,7 @@ func (m *model) grant(c *Grant) answer {
 		}
 	}
 	if l != nil && c.IfAbsent {
-		a := m.say(Taken)
+		a := m.say(core.Taken)
 		a.epoch = l.Epoch
 		return a
 	}
@@ -160,24 +163,24 @@ func (m *model) grant(c *Grant) answer {
 func (m *model) end(l *modelLease, cause Cause) {
 	m.endContender(l, cause)
 	m.ended = append(m.ended, modelEnd{*l, cause, m.revision})
-	delete(m.leases, Identity{l.NS, l.ID})
+	delete(m.leases, core.Identity{NS: l.NS, ID: l.ID})
 }
 
 // gone returns the answer for an epoch that is not live.
-func (m *model) gone(who Identity, epoch uint64) answer {
+func (m *model) gone(who core.Identity, epoch uint64) answer {
 	if l := m.leases[who]; l != nil && l.Epoch > epoch {
-		a := m.say(Superseded)
+		a := m.say(core.Superseded)
 		a.current = l.Epoch
 		return a
 	}
 	for _, e := range m.ended {
 		if e.Epoch == epoch && e.NS == who.NS && e.ID == who.ID {
-			a := m.say(Ended)
+			a := m.say(core.Ended)
 			a.ended = epoch
 			return a
 		}
 	}
-	return m.say(NotFound)
+	return m.say(core.NotFound)
 }
 
 func (m *model) byEpoch(epoch uint64) *modelLease {
@@ -192,39 +195,39 @@ func (m *model) byEpoch(epoch uint64) *modelLease {
 func (m *model) renew(ns string, epoch, seq uint64) BeatResult {
 	if l := m.byEpoch(epoch); l != nil {
 		if ns != "" && l.NS != ns {
-			return BeatResult{Code: NotFound}
+			return BeatResult{Code: core.NotFound}
 		}
 		return l.beat(seq, m.wall)
 	}
 	for _, e := range m.ended {
 		if e.Epoch == epoch && (ns == "" || e.NS == ns) {
-			a := m.gone(Identity{e.NS, e.ID}, epoch)
+			a := m.gone(core.Identity{NS: e.NS, ID: e.ID}, epoch)
 			return BeatResult{Code: a.code, Current: a.current}
 		}
 	}
-	return BeatResult{Code: NotFound}
+	return BeatResult{Code: core.NotFound}
 }
 
 func (l *modelLease) beat(seq uint64, wall int64) BeatResult {
 	b := BeatResult{TTL: l.TTL}
 	switch {
 	case seq > l.Seq+MaxJump:
-		b.Code, b.Current = Jump, l.Seq
+		b.Code, b.Current = core.Jump, l.Seq
 	case seq > l.Seq:
 		l.Missed += seq - l.Seq - 1
 		l.Renewals++
 		l.Seq, l.RenewedAt = seq, wall
 		b.RemainingMS = l.TTL
 	case seq == l.Seq && seq != 0:
-		b.Code = Duplicate
+		b.Code = core.Duplicate
 	default:
-		b.Code, b.Current = StaleSequence, l.Seq
+		b.Code, b.Current = core.StaleSequence, l.Seq
 	}
 	return b
 }
 
 func (m *model) renewNamed(c *RenewNamed) answer {
-	who := Identity{c.NS, c.ID}
+	who := core.Identity{NS: c.NS, ID: c.ID}
 	l := m.leases[who]
 	if l == nil || l.Epoch != c.Epoch {
 		a := m.gone(who, c.Epoch)
@@ -240,7 +243,7 @@ func (m *model) renewNamed(c *RenewNamed) answer {
 
 // release gives a held lease its former state if its beat was accepted.
 func (m *model) release(a *answer, l *modelLease, b BeatResult) {
-	if b.Code == OK && l.State == Held {
+	if b.Code == core.OK && l.State == Held {
 		m.next()
 		l.State, l.Resumes, l.HeldReason, l.Revision = l.Resumes, 0, "", m.revision
 		a.revision, a.event, a.silent = m.revision, EventReleased, false
@@ -248,7 +251,7 @@ func (m *model) release(a *answer, l *modelLease, b BeatResult) {
 }
 
 func (m *model) patch(c *Patch) answer {
-	who := Identity{c.NS, c.ID}
+	who := core.Identity{NS: c.NS, ID: c.ID}
 	l := m.leases[who]
 	if l == nil || l.Epoch != c.Epoch {
 		return m.gone(who, c.Epoch)
@@ -270,13 +273,13 @@ func (m *model) patch(c *Patch) answer {
 	}
 	if c.Meta != nil {
 		to.Spec.Meta = *c.Meta
-		if host := l.Spec.MetaValue(hostname.MetaKey); m.rules >= keptHostRules && host != "" && to.Spec.MetaValue(hostname.MetaKey) == "" {
+		if host := l.Spec.MetaValue(hostname.MetaKey); m.rules >= core.KeptHostRules && host != "" && to.Spec.MetaValue(hostname.MetaKey) == "" {
 			to.Spec.Meta = append(slices.Clone(*c.Meta), Pair{hostname.MetaKey, host})
 			slices.SortFunc(to.Spec.Meta, func(a, b Pair) int { return strings.Compare(a.Key, b.Key) })
 		}
 	}
 	if reflect.DeepEqual(to, l.Lease) {
-		a := m.say(OK)
+		a := m.say(core.OK)
 		a.epoch = l.Epoch
 		return a
 	}
@@ -291,7 +294,7 @@ func (m *model) patch(c *Patch) answer {
 }
 
 func (m *model) leave(c *Leave) answer {
-	who := Identity{c.NS, c.ID}
+	who := core.Identity{NS: c.NS, ID: c.ID}
 	if l := m.leases[who]; l != nil && l.Epoch == c.Epoch {
 		return m.finish(l, CauseLeft, EventLeft)
 	}
@@ -317,13 +320,13 @@ func (m *model) finish(l *modelLease, cause Cause, kind EventType) answer {
 }
 
 func (m *model) repeat(e modelEnd) answer {
-	a := m.say(OK)
+	a := m.say(core.OK)
 	a.revision, a.ended = e.revision, e.Epoch
 	return a
 }
 
 func (m *model) evict(c *Evict) answer {
-	who := Identity{c.NS, c.ID}
+	who := core.Identity{NS: c.NS, ID: c.ID}
 	if l := m.leases[who]; l != nil {
 		return m.finish(l, CauseEvicted, EventEvicted)
 	}
@@ -334,12 +337,12 @@ func (m *model) evict(c *Evict) answer {
 			return m.gone(who, e.Epoch)
 		}
 	}
-	return m.say(NotFound)
+	return m.say(core.NotFound)
 }
 
 func (m *model) expire(c *Expire) answer {
 	if c.Term != m.term {
-		return m.say(WrongTerm)
+		return m.say(core.WrongTerm)
 	}
 	buried := 0
 	for _, b := range c.Burials {
@@ -349,15 +352,15 @@ func (m *model) expire(c *Expire) answer {
 			buried++
 		}
 	}
-	a := m.say(OK)
+	a := m.say(core.OK)
 	a.buried, a.silent = buried, buried == 0
 	return a
 }
 
 // listed answers a query without an index, from all current or former leases.
-func listed(live map[Identity]Lease, q Query) []Lease {
+func listed(live map[core.Identity]Lease, q Query) []Lease {
 	var found []Lease
-	for _, who := range slices.SortedFunc(maps.Keys(live), func(a, b Identity) int { return strings.Compare(a.ID, b.ID) }) {
+	for _, who := range slices.SortedFunc(maps.Keys(live), func(a, b core.Identity) int { return strings.Compare(a.ID, b.ID) }) {
 		l := live[who]
 		has := func(tag string) bool { return slices.Contains(l.Spec.Tags, tag) }
 		hasPair := func(p Pair) bool { return slices.Contains(l.Spec.Meta, p) }
@@ -382,10 +385,10 @@ func ids(leases []Lease) (list []string) {
 func TestStateIsTheModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := newState()
-		rules := rapid.SampledFrom([]uint32{LatestRules, 0}).Draw(t, "rules")
+		rules := rapid.SampledFrom([]uint32{core.LatestRules, 0}).Draw(t, "rules")
 		s.apply(Position{Index: 1, Term: 1}, &Entry{Commands: []Command{&SetRules{Level: rules}}}) // from here on advances count
 		m := &model{
-			term: 1, rules: rules, leases: make(map[Identity]*modelLease), holds: make(map[serviceName]*modelHold),
+			term: 1, rules: rules, leases: make(map[core.Identity]*modelLease), holds: make(map[serviceName]*modelHold),
 			contenders: make(map[uint64]*modelSlot),
 		}
 		h := &modelHistory{model: m}
@@ -430,7 +433,7 @@ func compare(t *rapid.T, out Outcome, want answer) {
 		got.event = out.Events[0].Type
 	}
 	for _, b := range r.Beats {
-		if b.Code != OK {
+		if b.Code != core.OK {
 			b.RemainingMS = 0
 		}
 		got.beats = append(got.beats, b)
@@ -519,7 +522,7 @@ func (m *model) held(scope serviceName) (count int) {
 
 func (m *model) hold(c *Hold) answer {
 	if c.Term != m.term {
-		return m.say(WrongTerm)
+		return m.say(core.WrongTerm)
 	}
 	held := 0
 	for _, b := range c.Burials {
@@ -538,14 +541,14 @@ func (m *model) hold(c *Hold) answer {
 		held++
 		l.State, l.Resumes, l.HeldReason, l.Revision = Held, l.State, h.reason, m.revision
 	}
-	a := m.say(OK)
+	a := m.say(core.OK)
 	a.buried, a.silent = held, held == 0
 	return a
 }
 
 func (m *model) endHolds(c *Release) answer {
 	scope := serviceName{c.NS, c.Service}
-	a := m.say(OK)
+	a := m.say(core.OK)
 	a.buried = m.held(scope)
 	if h := m.holds[serviceName{ns: c.NS}]; h != nil && m.holds[scope] == nil && a.buried > 0 {
 		m.holds[scope] = new(*h)

@@ -1,6 +1,10 @@
 package registry
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/rollcall/rollcall/registry/core"
+)
 
 // defaultNamespace is the namespace of requests that name none.
 const defaultNamespace = "default"
@@ -17,7 +21,7 @@ type LimitNamespaces struct {
 	Max uint32 // 0 is no limit
 }
 
-func (*LimitNamespaces) rules() uint32  { return NamespaceRules }
+func (*LimitNamespaces) rules() uint32  { return core.NamespaceRules }
 func (*LimitNamespaces) effect() effect { return changesRecords }
 func (*LimitNamespaces) size() int      { return fixedSize }
 
@@ -31,7 +35,7 @@ func (*LimitNamespaces) decode(r *reader, _ commandKind) Command {
 
 func (c *LimitNamespaces) apply(s *State) Result {
 	s.policy.Limits.MaxNamespaces = c.Max
-	return s.unchangedResult(OK)
+	return s.unchangedResult(core.OK)
 }
 
 // MaxNamespaces returns the limit that LimitNamespaces has set.

@@ -1,6 +1,10 @@
 package registry
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/rollcall/rollcall/registry/core"
+)
 
 func TestAdHocNamespacesAreLimited(t *testing.T) {
 	grant := func(ns, id string) Command { return &Grant{NS: ns, ID: id, TTL: 10_000} }
@@ -9,16 +13,16 @@ func TestAdHocNamespacesAreLimited(t *testing.T) {
 	token.Token.Namespaces = []string{"shop", "bank"}
 
 	b := newTokenBench(t)
-	b.wantCode(RulesTooOld, &LimitNamespaces{Max: 2})
-	b.wantCode(OK, &SetRules{Level: NamespaceRules}, &LimitNamespaces{Max: 2}, token)
-	b.wantCode(OK, grant("a", "1"), send("a"), send("b"))
+	b.wantCode(core.RulesTooOld, &LimitNamespaces{Max: 2})
+	b.wantCode(core.OK, &SetRules{Level: core.NamespaceRules}, &LimitNamespaces{Max: 2}, token)
+	b.wantCode(core.OK, grant("a", "1"), send("a"), send("b"))
 	b.restart(b.saved(), Restoration{Policy: b.r.Policy()})
-	b.wantCode(OverQuota, grant("c", "1"), send("c"))
-	b.wantCode(OK, grant("a", "2"), grant("default", "1"), grant("shop", "1"))
+	b.wantCode(core.OverQuota, grant("c", "1"), send("c"))
+	b.wantCode(core.OK, grant("a", "2"), grant("default", "1"), grant("shop", "1"))
 
-	b.wantCode(OK, &Ack{NS: "b", ID: "m", Messages: messageIDs(1)}, grant("c", "1"))
-	b.wantCode(OK, &RevokeToken{ID: "t"}, grant("shop", "2"))
-	b.wantCode(OverQuota, grant("bank", "1"))
-	b.wantCode(OK, &LimitNamespaces{}, grant("bank", "1"))
+	b.wantCode(core.OK, &Ack{NS: "b", ID: "m", Messages: messageIDs(1)}, grant("c", "1"))
+	b.wantCode(core.OK, &RevokeToken{ID: "t"}, grant("shop", "2"))
+	b.wantCode(core.OverQuota, grant("bank", "1"))
+	b.wantCode(core.OK, &LimitNamespaces{}, grant("bank", "1"))
 	b.check()
 }

@@ -3,6 +3,7 @@ package registry
 import (
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 )
@@ -13,7 +14,7 @@ const MaxDevices = mail.MaxDevices
 // noteSighting records that a device is ending, or turning invisible, with the current revision. One that
 // expires was last heard from at its last renewal, which may be before another device of the owner left.
 func (s *State) noteSighting(device *Lease, cause Cause) {
-	o, isOwn := s.owners.Find(device.NS, device.Spec.Owner), device.ID == device.Spec.Owner && s.core.Rules >= deviceRules
+	o, isOwn := s.owners.Find(device.NS, device.Spec.Owner), device.ID == device.Spec.Owner && s.core.Rules >= core.DeviceRules
 	switch {
 	case device.Spec.Person.Status == StatusInvisible:
 		s.owners.SightInvisible(o, isOwn)

@@ -3,7 +3,7 @@ package registry
 import (
 	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/owners"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Choice is a status that a person has chosen on a device. It may arrive late, or twice.

@@ -1,6 +1,9 @@
 package registry
 
-import "github.com/rollcall/rollcall/registry/internal/record"
+import (
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
+)
 
 // ForgetOwner deletes the mail that waits for an offline owner, and then its last-seen time and its chosen
 // status. MailResult counts as for DeleteMail. While mail is left for another command, the owner stays
@@ -13,7 +16,7 @@ type ForgetOwner struct {
 	Mailbox   string // an id whose mail goes too, unless it belongs to somebody else; it may be empty
 }
 
-func (*ForgetOwner) rules() uint32  { return ForgetRules }
+func (*ForgetOwner) rules() uint32  { return core.ForgetRules }
 func (*ForgetOwner) effect() effect { return changesRecords }
 func (c *ForgetOwner) size() int    { return namedSize(c.NS, c.Owner) + len(c.Mailbox) }
 
@@ -30,14 +33,14 @@ func (c *ForgetOwner) apply(s *State) Result {
 	o := s.owners.Find(c.NS, c.Owner)
 	if len(o.Devices) > 0 {
 		slot, _ := s.leases.FindEpoch(o.Devices[0])
-		return s.presentLease(Taken, slot)
+		return s.presentLease(core.Taken, slot)
 	}
 
 	r := newMailResult(s.mail.DeleteAbandoned(c.NS, c.Owner, s.mailboxOfOwner(c)))
 	switch {
-	case r.Code != OK:
+	case r.Code != core.OK:
 	case !o.WasSeen():
-		r.Code = Duplicate
+		r.Code = core.Duplicate
 	case r.Mail.Pending == 0:
 		s.core.NextRevision() // so that a read can wait for the change
 		s.owners.Forget(o)

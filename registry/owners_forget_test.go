@@ -1,17 +1,21 @@
 package registry
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/rollcall/rollcall/registry/core"
+)
 
 // newRetiredValve returns a bench on which the owner valve is offline, with one waiting message and one in its mailbox.
 func newRetiredValve(t *testing.T) ownerMail {
 	b := newOwnerMail(t)
-	b.entry(&SetRules{Level: ForgetRules})
+	b.entry(&SetRules{Level: core.ForgetRules})
 
 	device := deviceGrant("valve", "valve")
 	device.Choice = &Choice{Status: StatusBusy}
-	b.expect(OK, &Leave{NS: "ns", ID: "valve", Epoch: b.mustGrant(device).Epoch})
+	b.expect(core.OK, &Leave{NS: "ns", ID: "valve", Epoch: b.mustGrant(device).Epoch})
 	b.deliver(toOwner("valve", 1), 0, 0)
-	b.expect(OK, &Send{NS: "ns", ID: "valve", Message: messageID(2), TTL: 3_600_000})
+	b.expect(core.OK, &Send{NS: "ns", ID: "valve", Message: messageID(2), TTL: 3_600_000})
 	return b
 }
 
@@ -21,10 +25,10 @@ func TestForgottenOwnerLeavesNothingBehind(t *testing.T) {
 	b := newRetiredValve(t)
 	saved := b.saved()
 
-	if done := b.expect(OK, forgetValve).Mail; done.Acked != 2 || done.Pending != 0 {
+	if done := b.expect(core.OK, forgetValve).Mail; done.Acked != 2 || done.Pending != 0 {
 		t.Errorf("got %+v, want 2 deleted messages", done)
 	}
-	if before := b.r.Revision(); b.expect(Duplicate, forgetValve).Revision != before {
+	if before := b.r.Revision(); b.expect(core.Duplicate, forgetValve).Revision != before {
 		t.Error("a repeat took a revision")
 	}
 
@@ -46,7 +50,7 @@ func TestOwnerWithADeviceIsNotForgotten(t *testing.T) {
 	device.Choice = &Choice{Status: StatusInvisible}
 	b.mustGrant(device)
 
-	if holder := b.expect(Taken, forgetValve).Lease; holder.ID != "spare" {
+	if holder := b.expect(core.Taken, forgetValve).Lease; holder.ID != "spare" {
 		t.Errorf("the refusal names %s", holder.ID)
 	}
 	b.waits("valve", 1)
@@ -57,12 +61,12 @@ func TestForgettingSparesTheMailboxOfAnotherLease(t *testing.T) {
 	b := newRetiredValve(t)
 	other := b.mustGrant(&Grant{NS: "ns", ID: "valve", TTL: 10_000})
 
-	b.expect(OK, forgetValve)
+	b.expect(core.OK, forgetValve)
 	b.waits("valve", 0)
 	b.shows("valve", 2)
 
-	b.expect(OK, &Leave{NS: "ns", ID: "valve", Epoch: other.Epoch})
-	b.expect(Duplicate, forgetValve)
+	b.expect(core.OK, &Leave{NS: "ns", ID: "valve", Epoch: other.Epoch})
+	b.expect(core.Duplicate, forgetValve)
 	b.shows("valve", 2)
 }
 
@@ -75,7 +79,7 @@ func TestOwnerStaysListedUntilItsMailIsGone(t *testing.T) {
 	b.entry(sends...)
 
 	for _, left := range []int{2, 0} {
-		done := b.expect(OK, forgetValve).Mail
+		done := b.expect(core.OK, forgetValve).Mail
 		if listed := b.r.Presence("ns", "valve").LastSeen != 0; done.Pending != left || listed != (left > 0) {
 			t.Errorf("got %+v and listed=%v, want %d left", done, listed, left)
 		}

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func stamped(c *Grant, profile string, issued, rooms uint64) *Grant {
@@ -14,7 +16,7 @@ func stamped(c *Grant, profile string, issued, rooms uint64) *Grant {
 
 // The example at the top of owners_profile.go.
 func TestProfileStaysInTheRoomsOfItsTicket(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: ProfileRules})
+	b := newBenchAt(t, &SetRules{Level: core.ProfileRules})
 	first := b.mustGrant(stamped(deviceOf("ann", "1"), "Ann", 1, 12))
 	b.mustGrant(stamped(childOf(first, "1a", "a"), "Ann", 1, 12))
 	b.mustGrant(stamped(deviceOf("ann", "2"), "Anne", 2, 12))
@@ -34,7 +36,7 @@ func TestProfileStaysInTheRoomsOfItsTicket(t *testing.T) {
 // Whatever the tabs of a person do, no event brings back an older profile, and all leases end up with the newest.
 func TestProfileNeverGoesBack(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		b, newest := newBenchAt(t, &SetRules{Level: ProfileRules}), uint64(0)
+		b, newest := newBenchAt(t, &SetRules{Level: core.ProfileRules}), uint64(0)
 		saved := &disk{records: make(map[string][]byte)}
 		for range 20 {
 			id, room := rapid.SampledFrom([]string{"x", "y", "z"}).Draw(rt, "tab"), rapid.SampledFrom([]string{"a", "b"}).Draw(rt, "room")

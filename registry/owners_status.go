@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/owners"
 )
 
@@ -20,7 +21,7 @@ const (
 
 var statusNames = [...]string{"online", "away", "busy", "invisible"}
 
-func (s Status) String() string { return nameOf(statusNames[:], s) }
+func (s Status) String() string { return core.NameOf(statusNames[:], s) }
 
 // ParseStatus returns the status with a name.
 func ParseStatus(name string) (Status, bool) {

@@ -7,11 +7,12 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/bans"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 )
 
-func newPeopleBench(t testing.TB) *bench { return newBenchAt(t, &SetRules{Level: PeopleRules}) }
+func newPeopleBench(t testing.TB) *bench { return newBenchAt(t, &SetRules{Level: core.PeopleRules}) }
 
 func choosing(l *Lease, c Choice) *Patch {
 	return &Patch{NS: "ns", ID: l.ID, Epoch: l.Epoch, Person: &PersonPatch{Choice: &c}}
@@ -155,7 +156,7 @@ func TestBansAreLimitedAndForgotten(t *testing.T) {
 		b.entry(banOf("ann", fmt.Sprint(i), 0))
 	}
 	got := b.entry(banOf("ann", "more", 0), banOf("ann", "0", 0), banOf("ann", "", b.r.core.Wall+10*bans.KeepMS)).Results
-	if got[0].Code != OverQuota || got[1].Code != OK || got[2].Code != OK {
+	if got[0].Code != core.OverQuota || got[1].Code != core.OK || got[2].Code != core.OK {
 		t.Errorf("at the limit: %+v", got)
 	}
 	b.r.core.ClusterMS += bans.KeepMS
@@ -192,7 +193,7 @@ func TestEntryWritesABoundedNumberOfStatuses(t *testing.T) {
 		b.mustGrant(childOf(tab, fmt.Sprint(i), "room"))
 		changes = append(changes, choosing(tab, Choice{Status: StatusAway + Status(i%2)}))
 	}
-	if out := b.entry(changes...); len(out.Events) > ownerSteps+100 || out.Results[98].Code != Busy || b.entry(changes[98]).Results[0].Code != OK {
+	if out := b.entry(changes...); len(out.Events) > ownerSteps+100 || out.Results[98].Code != core.Busy || b.entry(changes[98]).Results[0].Code != core.OK {
 		t.Errorf("%d events, and the last change has the code %d", len(out.Events), out.Results[98].Code)
 	}
 }

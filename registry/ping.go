@@ -6,7 +6,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Ping registers or renews the pinged lease of an id, without an epoch. What it leaves out keeps
@@ -41,7 +42,7 @@ const (
 	pingAll = 1<<iota - 1
 )
 
-func (*Ping) rules() uint32 { return PingRules }
+func (*Ping) rules() uint32 { return core.PingRules }
 
 func (c *Ping) effect() effect {
 	if c.Failed {
@@ -118,15 +119,15 @@ func (c *Ping) applyAndEnd(s *State, ends bool) Result {
 	if !alive {
 		last = s.certificates.lastPinged(c.NS, c.ID)
 	} else if last = s.leaseCopy(slot); !last.Spec.Pinged {
-		return s.presentLease(Taken, slot)
+		return s.presentLease(core.Taken, slot)
 	}
 	g := &Grant{NS: c.NS, ID: c.ID, Spec: c.update(last.Spec), TTL: cmp.Or(c.TTL, last.TTL, c.DefaultTTL), Draining: last.drains()}
 	var r Result
 	switch {
 	case len(g.Spec.Meta) > MaxMetaPairs:
-		return s.unchangedResult(TooMuchMeta)
+		return s.unchangedResult(core.TooMuchMeta)
 	case !alive && ends && s.overNamespaceLimit(c.NS):
-		return s.unchangedResult(OverQuota)
+		return s.unchangedResult(core.OverQuota)
 	case !alive || g.Spec.Service != last.Spec.Service:
 		r = s.grantLease(g, !ends) // a lease that ends at once takes nothing of the quota
 	default:
@@ -135,10 +136,10 @@ func (c *Ping) applyAndEnd(s *State, ends bool) Result {
 			s.restartPinged(slot)
 		}
 		previous := s.updatePinged(slot, g)
-		r = s.presentLease(OK, slot)
+		r = s.presentLease(core.OK, slot)
 		r.Previous = previous
 	}
-	if r.Code != OK || !ends {
+	if r.Code != core.OK || !ends {
 		return r
 	}
 	return (&Leave{NS: c.NS, ID: c.ID, Epoch: r.Lease.Epoch, Failed: c.Failed, Reason: c.Reason}).apply(s)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func drawPing(t *rapid.T) Command {
@@ -35,7 +37,7 @@ func newPingBench(t testing.TB) *pingBench {
 	b := &pingBench{tickingBench: &tickingBench{bench: newBench(t)}, disk: disk{records: make(map[string][]byte)}}
 	b.r.Tick(0)
 	b.elect()
-	b.commit(&SetRules{Level: LatestRules})
+	b.commit(&SetRules{Level: core.LatestRules})
 	return b
 }
 
@@ -149,7 +151,7 @@ func TestEveryFailedPingMakesAnEvent(t *testing.T) {
 	fail(Ping{}, "[left]")
 
 	b.commit(&SetQuotas{Quotas{Leases: 1}}, &Grant{NS: "ns", ID: "other", TTL: 1000})
-	if r, _ := b.ping(Ping{}); r.Code != OverQuota {
+	if r, _ := b.ping(Ping{}); r.Code != core.OverQuota {
 		t.Errorf("a new lease beyond the quota: code %d", r.Code)
 	}
 	fail(Ping{}, "[registered left]")
@@ -216,7 +218,7 @@ func TestPingsAndEpochsDoNotMix(t *testing.T) {
 	b := newPingBench(t)
 	b.commit(&Grant{NS: "ns", ID: "job", TTL: 1000})
 	for _, c := range []Ping{{}, {Failed: true}, {Service: new("cron")}} {
-		if r, events := b.ping(c); r.Code != Taken || events != "[]" || r.Lease.Seq != 0 {
+		if r, events := b.ping(c); r.Code != core.Taken || events != "[]" || r.Lease.Seq != 0 {
 			t.Errorf("%+v on a lease with an epoch: %+v, events %s", c, r, events)
 		}
 	}
@@ -228,7 +230,7 @@ func TestPingsAndEpochsDoNotMix(t *testing.T) {
 		&Grant{NS: "ns", ID: "child", Spec: Spec{Parent: Parent{ID: "job", Epoch: epoch}}},
 		&Hold{Term: b.at.Term, NS: "ns", MaxMS: 1000, Burials: []Burial{{Epoch: epoch}}},
 	)
-	if out.Results[0].Code != NeedsPing || out.Results[1].Code != BadParent || len(out.Events) > 0 {
+	if out.Results[0].Code != core.NeedsPing || out.Results[1].Code != core.BadParent || len(out.Events) > 0 {
 		t.Errorf("a heartbeat, a child and a hold: %+v", out)
 	}
 }
@@ -304,7 +306,7 @@ func TestGraceOfPingedLeaseIsBounded(t *testing.T) {
 
 func TestPingedLeasesAreNeitherHeldNorSilent(t *testing.T) {
 	f := newFleet(t, 20, third)
-	f.apply(&SetRules{Level: LatestRules})
+	f.apply(&SetRules{Level: core.LatestRules})
 	for i := range 40 {
 		f.apply(&Ping{NS: "ns", ID: fmt.Sprint("job-", i), TTL: 400, Service: new("web")})
 	}

@@ -17,13 +17,3 @@ type Policy struct {
 func (s *State) Policy() *Policy {
 	return &Policy{*s.policy.Snapshot(), slices.Collect(s.bans.From(BanKey{}))}
 }
-
-var policyCodes = [...]Code{
-	policy.OK:           OK,
-	policy.Duplicate:    Duplicate,
-	policy.NotFound:     NotFound,
-	policy.Taken:        Taken,
-	policy.Revoked:      Ended,
-	policy.TooMany:      TooManyTokens,
-	policy.NoOtherAdmin: NoOtherAdmin,
-}

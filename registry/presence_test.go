@@ -11,10 +11,13 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/owners"
 )
 
-func newPresenceBench(t testing.TB) *bench { return newBenchAt(t, &SetRules{Level: PresenceRules}) }
+func newPresenceBench(t testing.TB) *bench {
+	return newBenchAt(t, &SetRules{Level: core.PresenceRules})
+}
 
 func deviceOf(owner, id string) *Grant {
 	return &Grant{NS: "ns", ID: id, TTL: 10_000, Spec: Spec{Owner: owner}}
@@ -27,7 +30,7 @@ func childOf(parent *Lease, id, service string) *Grant {
 func (b *bench) mustGrant(c *Grant) *Lease {
 	b.t.Helper()
 	r := b.entry(c).Results[0]
-	if r.Code != OK {
+	if r.Code != core.OK {
 		b.t.Fatalf("grant %s: code %d", c.ID, r.Code)
 	}
 	return r.Lease
@@ -97,7 +100,7 @@ func TestCascadeSurvivesALoadAndSparesAChildThatWasRegisteredAgain(t *testing.T)
 
 func TestParentsEndRecordOutlastsItsChildren(t *testing.T) {
 	limits := map[string]Retention{"count": {CertificateMax: 1}, "age": {CertificateMS: 1}}
-	for level, want := range map[uint32]EventType{orphanRules - 1: EventLeft, orphanRules: EventExpired} {
+	for level, want := range map[uint32]EventType{core.OrphanRules - 1: EventLeft, core.OrphanRules: EventExpired} {
 		for name, retention := range limits {
 			t.Run(fmt.Sprint(name, " at level ", level), func(t *testing.T) {
 				b := newBenchAt(t, &SetRules{Level: level})
@@ -130,26 +133,26 @@ func TestGrantsWithTiesThatAreRefused(t *testing.T) {
 	foreign.NS = "other"
 	for i, c := range []struct {
 		grant *Grant
-		want  Code
+		want  core.Code
 	}{
-		{childOf(child, "x", ""), BadParent},
-		{childOf(parent, "p", ""), BadParent},
-		{childOf(&Lease{ID: "p", Epoch: child.Epoch}, "x", ""), NoParent},
-		{foreign, NoParent},
-		{limited("x"), OverOwnerLimit},
-		{limited("c"), OK},
+		{childOf(child, "x", ""), core.BadParent},
+		{childOf(parent, "p", ""), core.BadParent},
+		{childOf(&Lease{ID: "p", Epoch: child.Epoch}, "x", ""), core.NoParent},
+		{foreign, core.NoParent},
+		{limited("x"), core.OverOwnerLimit},
+		{limited("c"), core.OK},
 	} {
 		if r := b.entry(c.grant).Results[0]; r.Code != c.want {
 			t.Errorf("grant %d: code %d, want %d", i, r.Code, c.want)
 		}
 	}
 	b.entry(&SetQuotas{Quotas{Leases: 2}})
-	if r := b.entry(childOf(parent, "x", "")).Results[0]; r.Code != OverQuota {
+	if r := b.entry(childOf(parent, "x", "")).Results[0]; r.Code != core.OverQuota {
 		t.Errorf("beyond the quota: code %d", r.Code)
 	}
-	old := newBenchAt(t, &SetRules{Level: PresenceRules - 1})
+	old := newBenchAt(t, &SetRules{Level: core.PresenceRules - 1})
 	for _, c := range []Command{deviceOf("ann", "a"), &Txn{Then: []Command{deviceOf("ann", "a")}}, &Patch{Merge: &MetaMerge{}}} {
-		if r := old.entry(c).Results[0]; r.Code != RulesTooOld {
+		if r := old.entry(c).Results[0]; r.Code != core.RulesTooOld {
 			t.Errorf("%T below the rules level: code %d", c, r.Code)
 		}
 	}
@@ -160,7 +163,7 @@ func TestAnOwnerHasAtMostMaxDevices(t *testing.T) {
 	for i := range MaxDevices + 1 {
 		batch.Grants = append(batch.Grants, *deviceOf("ann", fmt.Sprint("d", i)))
 	}
-	if beats := b.entry(batch).Results[0].Beats; beats[MaxDevices-1].Code != OK || beats[MaxDevices].Code != OverOwnerLimit {
+	if beats := b.entry(batch).Results[0].Beats; beats[MaxDevices-1].Code != core.OK || beats[MaxDevices].Code != core.OverOwnerLimit {
 		t.Errorf("the last outcomes are %+v", beats[MaxDevices-1:])
 	}
 	b.mustGrant(deviceOf("ann", "d0"))
@@ -168,7 +171,7 @@ func TestAnOwnerHasAtMostMaxDevices(t *testing.T) {
 
 func TestChildLivesByItsParentsHeartbeatsOrItsOwnTTL(t *testing.T) {
 	f := newFleet(t, 1)
-	f.apply(&SetRules{Level: PresenceRules})
+	f.apply(&SetRules{Level: core.PresenceRules})
 	parent := &Lease{ID: "w0000", Epoch: f.epochs[0]}
 	flag := childOf(parent, "flag", "room")
 	flag.TTL = 600
@@ -188,7 +191,7 @@ func TestChildrenShareTheHoldOfTheirParentAndDoNotCountTowardsIt(t *testing.T) {
 	rule := third
 	rule.Service = ""
 	f := newFleet(t, 20, rule)
-	f.apply(&SetRules{Level: PresenceRules})
+	f.apply(&SetRules{Level: core.PresenceRules})
 	for i := range 200 {
 		c := childOf(&Lease{ID: "w0000", Epoch: f.epochs[0]}, fmt.Sprint("c", i), "sensors")
 		c.TTL = uint32(i%2) * 1000

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/hold"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 )
@@ -225,7 +226,7 @@ func (g *guard) noteApplied(e *Entry, out *Outcome) {
 		return
 	}
 	for i := range out.Events {
-		if ev := &out.Events[i]; ev.Type == EventExpired && ev.Before.isProtectable() && !slices.Contains(out.Locks, Identity{ev.NS, ev.ID}) {
+		if ev := &out.Events[i]; ev.Type == EventExpired && ev.Before.isProtectable() && !slices.Contains(out.Locks, core.Identity{NS: ev.NS, ID: ev.ID}) {
 			if s := g.scopeOf(serviceName{ev.NS, ev.Service}); s != nil {
 				s.expired.add(g.state.core.ClusterMS)
 			}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/hold"
 )
 
@@ -14,7 +15,7 @@ func TestFallbackMarksHeldLeasesAndTheirChildren(t *testing.T) {
 			rule := third
 			rule.Service, rule.MinPopulation, rule.Fallback = service, 2, fallback
 			f := newFleet(t, 0, rule)
-			f.apply(&SetRules{Level: LatestRules})
+			f.apply(&SetRules{Level: core.LatestRules})
 			f.silent = []bool{true, true}
 			f.grantLease(0, service)
 			f.grantLease(1, service)

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // fleet is a replica with many leases of service web in namespace ns, which have a TTL of
@@ -326,7 +328,7 @@ func TestHoldOutlivesItsLeader(t *testing.T) {
 	d := &disk{records: make(map[string][]byte)}
 	d.flush(f.r.State)
 	for name, value := range d.records {
-		if err := next.Load(Kind(name[0]), []byte(name[1:]), value); err != nil {
+		if err := next.Load(record.Kind(name[0]), []byte(name[1:]), value); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -1,6 +1,9 @@
 package registry
 
-import "github.com/rollcall/rollcall/registry/internal/policy"
+import (
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/internal/policy"
+)
 
 // Quotas limits what each namespace may have; 0 is no limit. A quota refuses only new ids
 // and new messages, with OverQuota. It never refuses a renewal, a takeover, a repeated
@@ -16,7 +19,7 @@ type Quotas struct {
 // TokenRules in the middle of a term. The codes are OK and RulesTooOld.
 type SetQuotas struct{ Quotas Quotas }
 
-func (*SetQuotas) rules() uint32  { return TokenRules }
+func (*SetQuotas) rules() uint32  { return core.TokenRules }
 func (*SetQuotas) effect() effect { return changesRecords }
 func (*SetQuotas) size() int      { return fixedSize }
 
@@ -30,7 +33,7 @@ func (*SetQuotas) decode(r *reader, _ commandKind) Command {
 
 func (c *SetQuotas) apply(s *State) Result {
 	s.policy.Limits.Quotas = policy.Quotas(c.Quotas)
-	return s.unchangedResult(OK)
+	return s.unchangedResult(core.OK)
 }
 
 // Quotas returns the quotas that are in force.

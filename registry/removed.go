@@ -1,8 +1,9 @@
 package registry
 
 import (
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/policy"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // MaxRemovedServers is how many removed servers a cluster remembers; the oldest gives way. It is
@@ -13,7 +14,7 @@ const MaxRemovedServers = policy.MaxRemovedServers
 // adds it again. It makes no revision. The codes are OK, Duplicate and RulesTooOld.
 type RecordRemoval struct{ Server string }
 
-func (*RecordRemoval) rules() uint32  { return RemovalRules }
+func (*RecordRemoval) rules() uint32  { return core.RemovalRules }
 func (*RecordRemoval) effect() effect { return changesRecords }
 func (c *RecordRemoval) size() int    { return commandOverhead + len(c.Server) }
 
@@ -26,7 +27,7 @@ func (*RecordRemoval) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *RecordRemoval) apply(s *State) Result {
-	return s.unchangedResult(policyCodes[s.policy.RecordRemoval(c.Server)])
+	return s.unchangedResult(s.policy.RecordRemoval(c.Server))
 }
 
 // RemovedServers returns the servers that RecordRemoval has recorded, oldest first. The slice is

@@ -4,16 +4,18 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func TestRemovedServersAreLimited(t *testing.T) {
 	b := newBench(t)
-	b.wantCode(RulesTooOld, &RecordRemoval{Server: "0"})
-	b.wantCode(OK, &SetRules{Level: RemovalRules})
+	b.wantCode(core.RulesTooOld, &RecordRemoval{Server: "0"})
+	b.wantCode(core.OK, &SetRules{Level: core.RemovalRules})
 	for i := range MaxRemovedServers + 1 {
-		b.wantCode(OK, &RecordRemoval{Server: fmt.Sprint(i)})
+		b.wantCode(core.OK, &RecordRemoval{Server: fmt.Sprint(i)})
 	}
-	b.wantCode(Duplicate, &RecordRemoval{Server: "1"})
+	b.wantCode(core.Duplicate, &RecordRemoval{Server: "1"})
 	if got := b.r.RemovedServers(); len(got) != MaxRemovedServers || got[0] != "1" {
 		t.Errorf("%d servers, from %s on", len(got), got[0])
 	}
@@ -22,7 +24,7 @@ func TestRemovedServersAreLimited(t *testing.T) {
 func TestRemovedServersBelongToTheCluster(t *testing.T) {
 	removing := func(server string) *Replica {
 		b := newBench(t)
-		b.wantCode(OK, &SetRules{Level: RemovalRules}, &RecordRemoval{Server: server})
+		b.wantCode(core.OK, &SetRules{Level: core.RemovalRules}, &RecordRemoval{Server: server})
 		return b.r
 	}
 	restored, recovered := removing("in the backup"), removing("in the old cluster")

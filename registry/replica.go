@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 )
 
@@ -62,7 +62,7 @@ func (r *Replica) ApplyUnheard(at Position, e *Entry, mono time.Duration) Outcom
 // noteServes looks for a Serve that took effect.
 func (r *Replica) noteServes(e *Entry, out *Outcome) {
 	for i, c := range e.Commands {
-		if serve, ok := c.(*Serve); ok && out.Results[i].Code == OK {
+		if serve, ok := c.(*Serve); ok && out.Results[i].Code == core.OK {
 			r.deadlines.noteServe(serve.Term, e.Proposer)
 		}
 	}

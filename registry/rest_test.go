@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // tickOrRest is tick after a rest, if the replica allows one.
@@ -18,7 +20,7 @@ func TestRestDelaysNoExpiry(t *testing.T) {
 	for ttl := uint32(3000); ttl < 3100; ttl += 7 {
 		for _, pinged := range []bool{false, true} {
 			c := newTickingBench(t)
-			c.applyOne(&SetRules{Level: LatestRules})
+			c.applyOne(&SetRules{Level: core.LatestRules})
 			want := time.Duration(ttl) * ms
 			if pinged {
 				c.applyOne(&Ping{NS: "ns", ID: "a", TTL: ttl})

@@ -4,46 +4,9 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/mail"
-	"github.com/rollcall/rollcall/registry/internal/record"
-)
-
-// Code is the outcome of a command or of one beat.
-type Code uint8
-
-// The codes. With all but OK and Duplicate the request is refused.
-const (
-	OK                Code = iota
-	Duplicate              // the same seq, or the same Idempotency-Key, again
-	NotFound               // lease_not_found
-	Superseded             // a newer epoch holds the id: CurrentEpoch
-	StaleSequence          // seq lower than the last one accepted: CurrentSeq
-	Ended                  // lease_ended: Certificate
-	Taken                  // id_taken: Lease is the holder's
-	Jump                   // seq more than 1,000,000 ahead
-	WrongTerm              // a Serve, an Expire or a Hold of another term: no effect
-	ForeignCluster         // a Serve of another cluster id: no effect
-	NoMessage              // message_not_found
-	MailboxFull            // mailbox_full: a limit of the mailbox or of all mail
-	BeyondEnd              // an Ack up to an offset that was not given yet
-	OverQuota              // quota_exceeded: a Grant or a Send beyond the Quotas
-	TooManyTokens          // MaxTokens tokens are valid, or too many ticket keys
-	NoOtherAdmin           // the first token is the only one that can create tokens
-	RulesTooOld            // the command needs a higher rules level: no effect
-	Locked                 // the lock has no free slot for the contender
-	NoLock                 // the lease contends for no lock
-	NoParent               // the parent of a Grant is not live: see State.WhyNotLive
-	BadParent              // the parent of a Grant is a child or pinged, or has the id of the Grant
-	OverOwnerLimit         // a Grant beyond Grant.OwnerLimit or MaxDevices
-	TooMuchMeta            // a MetaMerge beyond MaxMetaPairs
-	SenderFull             // the sender of a Deliver has used its share of what may wait for the owner
-	TooManyRecipients      // a Deliver beyond MaxRecipients or MaxRecipientLeases
-	Busy                   // the entry has copied too many messages or statuses; a later one may accept the command
-	NeedsPing              // a heartbeat for a pinged lease
-	OwnerMailFull          // the sender's recent copies leave no space for the message; see LimitOwnerMail
-	OwnerWaitingFull       // too much of the sender's mail waits for owners
-	OwnerMailTooLarge      // the copies of this one message exceed what its sender may have
-	TooManyJobs            // a WriteJob beyond its limits
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // MaxJump is the most by which a seq may exceed the last one.
@@ -51,7 +14,7 @@ const MaxJump = 1_000_000
 
 // Result is what one command did.
 type Result struct {
-	Code Code
+	Code core.Code
 	// Revision is the revision of the change (for a repeated Grant, of the first one),
 	// or that of the registry if nothing changed.
 	Revision uint64
@@ -89,7 +52,7 @@ type Result struct {
 
 // BeatResult is the outcome of one beat.
 type BeatResult struct {
-	Code        Code
+	Code        core.Code
 	TTL         uint32 // milliseconds; 0 where no lease lives
 	RemainingMS uint32
 	Pending     uint32 // messages that wait for the id
@@ -107,11 +70,11 @@ type Outcome struct {
 	Holds    int // number of holds that began
 	// Mail lists the mailboxes whose readers should look again, because a message was
 	// sent, requeued or nacked. Each is listed once.
-	Mail []Identity
+	Mail []core.Identity
 	// Locks lists the locks that changed, and the contenders that got their lock or ended.
-	Locks []Identity
+	Locks []core.Identity
 	// Acquired lists a lock once for each contender that became its holder, unless the contender is per request.
-	Acquired []Identity
+	Acquired []core.Identity
 	// Flush says whether the next flush should wait for further entries.
 	Flush FlushHint
 }
@@ -130,7 +93,7 @@ func AppendResults(dst []byte, results []Result) []byte {
 func DecodeResults(data []byte) ([]Result, error) {
 	r := newReader(data)
 	if r.Byte() != resultsVersion {
-		return nil, fmt.Errorf("decode results: version: %w", ErrMalformed)
+		return nil, fmt.Errorf("decode results: version: %w", record.ErrMalformed)
 	}
 	n := r.Count(resultSizeMin)
 	var results []Result
@@ -186,7 +149,7 @@ func appendResult(dst []byte, t *Result) []byte {
 }
 
 func (r *reader) result() Result {
-	t := Result{Code: Code(r.Byte())}
+	t := Result{Code: core.Code(r.Byte())}
 	carried := r.Flags(resultAll)
 	t.Created = carried&resultCreated != 0
 	t.Revision, t.ReplacedEpoch = r.Uvarint(), r.Uvarint()
@@ -275,7 +238,7 @@ func fillBeats(beats []BeatResult, b BeatResult) {
 }
 
 func (r *reader) beatResult() BeatResult {
-	return BeatResult{Code(r.Byte()), r.Uvarint32(), r.Uvarint32(), r.Uvarint32(), r.Uvarint()}
+	return BeatResult{core.Code(r.Byte()), r.Uvarint32(), r.Uvarint32(), r.Uvarint32(), r.Uvarint()}
 }
 
 func appendMailResult(dst []byte, m *MailResult) []byte {

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 )
 
@@ -54,7 +55,7 @@ const (
 // sender writes to the service, and reaches tickets only if the name has nothing but a room.
 func (s *State) audienceOf(ns, service, sender string) audience {
 	switch {
-	case s.core.Rules < RoomRules, s.HasOnlyRoom(ns, service):
+	case s.core.Rules < core.RoomRules, s.HasOnlyRoom(ns, service):
 		return allLeases
 	case strings.HasPrefix(sender, SenderOwner):
 		return onlyRoom

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 var annsTab = ticketid.Prefix("ann") + "d"
@@ -12,8 +13,8 @@ var annsTab = ticketid.Prefix("ann") + "d"
 // newSharedName returns a bench whose name "room" has a ticket's membership and a bot.
 func newSharedName(t *testing.T, rules uint32) ownerMail {
 	b := ownerMail{newBenchAt(t, &SetRules{Level: rules})}
-	b.join(annsTab+".room", b.expect(OK, deviceGrant(annsTab, "ann")))
-	b.expect(OK, grantInRoom("bot", Spec{Owner: "robot"}))
+	b.join(annsTab+".room", b.expect(core.OK, deviceGrant(annsTab, "ann")))
+	b.expect(core.OK, grantInRoom("bot", Spec{Owner: "robot"}))
 	return b
 }
 
@@ -23,12 +24,12 @@ func grantInRoom(id string, spec Spec) *Grant {
 }
 
 func TestARoomAndAServiceShareNoMail(t *testing.T) {
-	b := newSharedName(t, RoomRules)
+	b := newSharedName(t, core.RoomRules)
 	b.deliver(sentBy("token:t", toRoom(1)), 2, 0)
 
-	b.expect(OK, grantInRoom("plain", Spec{}))
-	b.expect(OK, grantInRoom("owned", Spec{Owner: "ann", Port: 80}))
-	b.expect(OK, grantInRoom("valve", Spec{Owner: "valve"}))
+	b.expect(core.OK, grantInRoom("plain", Spec{}))
+	b.expect(core.OK, grantInRoom("owned", Spec{Owner: "ann", Port: 80}))
+	b.expect(core.OK, grantInRoom("valve", Spec{Owner: "valve"}))
 	b.deliver(sentBy("owner:ann", toRoom(2)), 2, 0)
 	b.deliver(sentBy("token:t", toRoom(3)), 4, 0)
 	b.deliver(toRoom(4), 4, 0)
@@ -41,8 +42,8 @@ func TestARoomAndAServiceShareNoMail(t *testing.T) {
 }
 
 func TestMailReachesAllLeasesOfANameBelowRoomRules(t *testing.T) {
-	b := newSharedName(t, RoomRules-1)
-	b.expect(OK, grantInRoom("plain", Spec{}))
+	b := newSharedName(t, core.RoomRules-1)
+	b.expect(core.OK, grantInRoom("plain", Spec{}))
 	b.deliver(sentBy("owner:ann", toRoom(1)), 3, 0)
 	b.deliver(sentBy("token:t", toRoom(2)), 3, 0)
 }
@@ -56,23 +57,23 @@ func TestARoomAndAServiceHaveTheirOwnLimitOfRecipients(t *testing.T) {
 		return batch
 	}
 
-	b := newSharedName(t, RoomRules)
-	b.expect(OK, grantInRoom("plain", Spec{}))
-	b.expect(OK, crowd(func(name string) *Grant { return grantInRoom(ticketid.Prefix(name)+"d", Spec{Owner: name}) }))
-	b.expect(TooManyRecipients, sentBy("owner:ann", toRoom(1)))
+	b := newSharedName(t, core.RoomRules)
+	b.expect(core.OK, grantInRoom("plain", Spec{}))
+	b.expect(core.OK, crowd(func(name string) *Grant { return grantInRoom(ticketid.Prefix(name)+"d", Spec{Owner: name}) }))
+	b.expect(core.TooManyRecipients, sentBy("owner:ann", toRoom(1)))
 	b.deliver(sentBy("token:t", toRoom(2)), 2, 0)
 
-	b = newSharedName(t, RoomRules)
-	b.expect(OK, crowd(func(name string) *Grant { return grantInRoom(name, Spec{}) }))
+	b = newSharedName(t, core.RoomRules)
+	b.expect(core.OK, crowd(func(name string) *Grant { return grantInRoom(name, Spec{}) }))
 	b.deliver(sentBy("owner:ann", toRoom(1)), 2, 0)
-	b.expect(TooManyRecipients, sentBy("token:t", toRoom(2)))
+	b.expect(core.TooManyRecipients, sentBy("token:t", toRoom(2)))
 }
 
 func TestRoomCountFollowsPorts(t *testing.T) {
-	b := newSharedName(t, RoomRules)
+	b := newSharedName(t, core.RoomRules)
 	step := func(c Command, want Count) Result {
 		t.Helper()
-		r := b.expect(OK, c)
+		r := b.expect(core.OK, c)
 		if got := b.r.RoomCount("ns", "room"); got != want {
 			t.Fatalf("after %+v: got %+v, want %+v", c, got, want)
 		}
@@ -90,10 +91,10 @@ func TestRoomCountFollowsPorts(t *testing.T) {
 }
 
 func TestAMembershipDoesNotWriteTheMetaOfItsOwnersInstance(t *testing.T) {
-	b := newSharedName(t, RoomRules)
-	b.expect(OK, grantInRoom("owned", Spec{Owner: "ann", Port: 80, Meta: []Pair{{"version", "1"}}}))
+	b := newSharedName(t, core.RoomRules)
+	b.expect(core.OK, grantInRoom("owned", Spec{Owner: "ann", Port: 80, Meta: []Pair{{"version", "1"}}}))
 	device := Parent{ID: annsTab, Epoch: b.r.EpochOf("ns", annsTab)}
-	b.expect(OK, grantInRoom(annsTab+".tab", Spec{Parent: device, Meta: []Pair{{"version", "2"}}}))
+	b.expect(core.OK, grantInRoom(annsTab+".tab", Spec{Parent: device, Meta: []Pair{{"version", "2"}}}))
 
 	if l, _ := b.r.Lease("ns", "owned"); l.Spec.Meta[0].Value != "1" {
 		t.Errorf("got the meta %v, want version 1", l.Spec.Meta)

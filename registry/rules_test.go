@@ -4,13 +4,16 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // newBenchAt is newBench for a cluster that is founded by SetRules.
 func newBenchAt(t testing.TB, c *SetRules) *bench {
 	t.Helper()
 	b := newBench(t)
-	if r := b.entry(c, &Serve{Term: 1, ClusterID: "c"}).Results[1]; r.Code != OK {
+	if r := b.entry(c, &Serve{Term: 1, ClusterID: "c"}).Results[1]; r.Code != core.OK {
 		t.Fatalf("serve: code %d", r.Code)
 	}
 	return b
@@ -54,7 +57,7 @@ func TestRulesRiseOnceAndMoveNothingInAClusterThatLives(t *testing.T) {
 	b := newBenchAt(t, &SetRules{})
 	epoch := b.grant("a")
 	for _, c := range []*SetRules{{Level: 1, FirstRevision: 500}, {Level: 0}, {Level: 1}} {
-		if r, ev := b.applyOne(c); r.Code != OK || ev != nil || r.Revision != epoch || b.r.Rules() != 1 {
+		if r, ev := b.applyOne(c); r.Code != core.OK || ev != nil || r.Revision != epoch || b.r.Rules() != 1 {
 			t.Errorf("%+v: %+v, level %d", c, r, b.r.Rules())
 		}
 	}
@@ -66,7 +69,7 @@ func TestRulesRiseOnceAndMoveNothingInAClusterThatLives(t *testing.T) {
 
 // Data of a newer program are refused with ErrNewerRules, not as damaged.
 func TestNewerRulesAreRefusedByName(t *testing.T) {
-	e := Entry{Commands: []Command{&Check{}, &SetRules{Level: LatestRules + 1}}}
+	e := Entry{Commands: []Command{&Check{}, &SetRules{Level: core.LatestRules + 1}}}
 	if _, err := DecodeEntry(e.Append(nil)); !errors.Is(err, ErrNewerRules) {
 		t.Errorf("entry: %v", err)
 	}
@@ -74,8 +77,8 @@ func TestNewerRulesAreRefusedByName(t *testing.T) {
 		t.Errorf("replayed entry: %v", err)
 	}
 	s := newState()
-	s.core.Rules = LatestRules + 1
-	if err := newState().Load(KindMeta, []byte(metaKey), s.appendMeta(nil)); !errors.Is(err, ErrNewerRules) {
+	s.core.Rules = core.LatestRules + 1
+	if err := newState().Load(record.KindMeta, []byte(metaKey), s.appendMeta(nil)); !errors.Is(err, ErrNewerRules) {
 		t.Errorf("record: %v", err)
 	}
 }
@@ -157,7 +160,7 @@ func TestAcknowledgedMailTakesNoQuota(t *testing.T) {
 		c := newSend(i)
 		c.ID = []string{"m", "n", "o"}[i%3]
 		out := b.entry(c, &Ack{NS: "ns", ID: c.ID, Messages: []MessageID{c.Message}})
-		if out.Results[0].Code != OK || out.Results[1].Code != OK {
+		if out.Results[0].Code != core.OK || out.Results[1].Code != core.OK {
 			t.Fatalf("message %d: codes %d and %d", i, out.Results[0].Code, out.Results[1].Code)
 		}
 	}
@@ -170,7 +173,7 @@ func TestAcknowledgedMailTakesNoQuota(t *testing.T) {
 	for ; ; n++ {
 		c := newSend(n)
 		c.ID = "new-" + string(rune('a'+n%26)) + string(rune('a'+n/26))
-		if r, _ := b.applyOne(c); r.Code != OK {
+		if r, _ := b.applyOne(c); r.Code != core.OK {
 			break
 		}
 	}

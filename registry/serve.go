@@ -4,9 +4,10 @@ import (
 	"cmp"
 	"encoding/binary"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/owners"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Serve begins the service of a leader: the leader may judge only after the Serve of its
@@ -21,7 +22,7 @@ type Serve struct {
 
 func (c *Serve) rules() uint32 {
 	if c.Retention.hasBudget() {
-		return BudgetRules
+		return core.BudgetRules
 	}
 	return 0
 }
@@ -47,13 +48,13 @@ func (*Serve) decode(r *reader, _ commandKind) Command {
 func (c *Serve) apply(s *State) Result {
 	switch {
 	case c.Term != s.core.Term:
-		return s.unchangedResult(WrongTerm)
+		return s.unchangedResult(core.WrongTerm)
 	case s.clusterID != "" && c.ClusterID != s.clusterID:
-		return s.unchangedResult(ForeignCluster)
+		return s.unchangedResult(core.ForeignCluster)
 	}
 	s.clusterID, s.unserved = c.ClusterID, false
 	s.setRetention(c.Retention)
-	return s.unchangedResult(OK)
+	return s.unchangedResult(core.OK)
 }
 
 // Retention limits which certificates, events and messages are kept. Ages are in

@@ -26,7 +26,7 @@ func ShortIndex(revision, origin uint64) uint64 {
 	return revision - origin + origin/shortening
 }
 
-// inferOrigin makes up for restores before originRules, which left no record. They show in indexes
+// inferOrigin makes up for restores before OriginRules, which left no record. They show in indexes
 // that are ahead of the clock. Other clusters keep their origin, so that no index goes back.
 func (s *State) inferOrigin() {
 	if ShortIndex(s.core.Revision, s.first) > FirstRevision(s.core.Wall)/shortening {

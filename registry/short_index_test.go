@@ -3,6 +3,8 @@ package registry
 import (
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func TestShortIndexesGrowAcrossJumps(t *testing.T) {
@@ -29,7 +31,7 @@ func TestTheIndexOriginIsReplicated(t *testing.T) {
 	}{
 		{"upgraded", 2, false, began},
 		{"restored, then upgraded", 2, true, restored},
-		{"restored", LatestRules, true, restored},
+		{"restored", core.LatestRules, true, restored},
 	} {
 		r, d := NewReplica("n1"), &disk{records: make(map[string][]byte)}
 		apply := func(wall int64, commands ...Command) {
@@ -39,7 +41,7 @@ func TestTheIndexOriginIsReplicated(t *testing.T) {
 		if c.restores {
 			r.Restart(Restoration{At: Position{Index: 5, Term: 1}, Revision: FirstRevision(restored), Wall: restored})
 		}
-		apply(restored, &SetRules{Level: LatestRules})
+		apply(restored, &SetRules{Level: core.LatestRules})
 		d.flush(r.State)
 		loaded, err := d.loaded()
 		if err != nil {

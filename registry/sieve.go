@@ -9,7 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/internal/leases"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Sieve lets a reader skip the events and end records that it does not want. All that it wants

@@ -7,12 +7,14 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func newBenchKeeping(t *testing.T, events uint32) *bench {
 	t.Helper()
 	b := newBench(t)
-	b.entry(&SetRules{Level: LatestRules}, &Serve{Term: 1, Retention: Retention{EventMax: events}})
+	b.entry(&SetRules{Level: core.LatestRules}, &Serve{Term: 1, Retention: Retention{EventMax: events}})
 	return b
 }
 

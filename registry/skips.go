@@ -5,7 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 const (
@@ -27,7 +28,7 @@ const (
 // The codes are OK and RulesTooOld.
 type SkipRevisions struct{}
 
-func (*SkipRevisions) rules() uint32                       { return SkipRules }
+func (*SkipRevisions) rules() uint32                       { return core.SkipRules }
 func (*SkipRevisions) effect() effect                      { return changesRecords }
 func (*SkipRevisions) size() int                           { return fixedSize }
 func (*SkipRevisions) encode(dst []byte) []byte            { return kindSkipRevisions.append(dst) }
@@ -38,7 +39,7 @@ func (*SkipRevisions) apply(s *State) Result {
 		s.skips.add(skip{from: s.core.Revision, to: to})
 		s.core.Revision = to
 	}
-	return s.unchangedResult(OK)
+	return s.unchangedResult(core.OK)
 }
 
 // skipTarget returns the revision at which a sole voter continues. It is above the current one.

@@ -3,6 +3,8 @@ package registry
 import (
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 var skipsBegan = time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -11,7 +13,7 @@ func newSkipBench(t *testing.T) *bench {
 	t.Helper()
 	b := newBench(t)
 	b.wall = skipsBegan.UnixMilli()
-	b.entry(&SetRules{Level: SkipRules, FirstRevision: FirstRevision(b.wall)}, &Serve{Term: 1, ClusterID: "c"})
+	b.entry(&SetRules{Level: core.SkipRules, FirstRevision: FirstRevision(b.wall)}, &Serve{Term: 1, ClusterID: "c"})
 	return b
 }
 

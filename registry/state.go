@@ -1,8 +1,8 @@
 package registry
 
 import (
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/bans"
-	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/internal/hold"
 	"github.com/rollcall/rollcall/registry/internal/incidents"
@@ -93,7 +93,6 @@ func (untimed) noteRefusal(uint64)          {}
 
 func newState() *State {
 	s := &State{timer: untimed{}}
-	s.core.Needs = topicLevels
 	s.leases.Init(&s.core)
 	s.holds = hold.New(&s.core, &s.leases)
 	s.events.init(s.leases.HashID)
@@ -184,7 +183,7 @@ func (*Check) decode(*reader, commandKind) Command { return &Check{} }
 
 func (*Check) apply(s *State) Result {
 	s.check = checkpoint{s.core.Index, s.Digest()}
-	return s.unchangedResult(OK)
+	return s.unchangedResult(core.OK)
 }
 
 // Digest returns the incremental digest of the logical state.

@@ -3,6 +3,7 @@ package registry
 import (
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 )
 
@@ -82,20 +83,20 @@ func (s *State) ScanLoneIDs(ns, after string) (ids []string, next string) {
 }
 
 // PingedIdentities is PingedIDs for all namespaces.
-func (s *State) PingedIdentities() (list []Identity) {
+func (s *State) PingedIdentities() (list []core.Identity) {
 	for epoch := range s.leases.Pings() {
 		ns, id, _ := s.Holder(epoch)
-		list = append(list, Identity{NS: ns, ID: id})
+		list = append(list, core.Identity{NS: ns, ID: id})
 	}
 	for who, c := range s.certificates.lists[pingedEnds].newest {
 		if c.Died() {
-			list = append(list, Identity{NS: who.NS, ID: who.ID})
+			list = append(list, core.Identity{NS: who.NS, ID: who.ID})
 		}
 	}
 	return list
 }
 
-// recallDevices recognizes the offline devices whose sightings were stored below deviceRules, as far as their
+// recallDevices recognizes the offline devices whose sightings were stored below DeviceRules, as far as their
 // end records are kept.
 func (s *State) recallDevices() error {
 	for i := range s.certificates.lists {

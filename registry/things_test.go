@@ -3,6 +3,8 @@ package registry
 import (
 	"slices"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func (b *bench) wantOwners(devices, people []string) {
@@ -22,10 +24,10 @@ func TestDeviceStaysADeviceWhileItIsOffline(t *testing.T) {
 		days            int
 		devices, people []string // after a restart
 	}{
-		{deviceRules, 0, valve, ann},
-		{deviceRules, 3, valve, ann},
-		{deviceRules - 1, 0, valve, ann},
-		{deviceRules - 1, 3, nil, both}, // its end record is gone
+		{core.DeviceRules, 0, valve, ann},
+		{core.DeviceRules, 3, valve, ann},
+		{core.DeviceRules - 1, 0, valve, ann},
+		{core.DeviceRules - 1, 3, nil, both}, // its end record is gone
 	} {
 		b := newBenchAt(t, &SetRules{Level: c.level})
 		for id, owner := range map[string]string{"valve": "valve", "tab": "ann"} {
@@ -41,7 +43,7 @@ func TestDeviceStaysADeviceWhileItIsOffline(t *testing.T) {
 
 func TestDeviceThatReturnsUnderAnotherIDIsAPerson(t *testing.T) {
 	for _, leavesAgain := range []bool{false, true} {
-		b := newBenchAt(t, &SetRules{Level: LatestRules})
+		b := newBenchAt(t, &SetRules{Level: core.LatestRules})
 		own, tab := b.mustGrant(deviceGrant("valve", "valve")), b.mustGrant(deviceGrant("tab", "valve"))
 		b.wantOwners([]string{"valve"}, nil)
 

@@ -1,8 +1,9 @@
 package registry
 
 import (
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/policy"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // The limits of ticket keys.
@@ -27,7 +28,7 @@ type TicketKey struct {
 // keys is reached) and RulesTooOld.
 type AddTicketKey struct{ Key TicketKey }
 
-func (*AddTicketKey) rules() uint32  { return TicketRules }
+func (*AddTicketKey) rules() uint32  { return core.TicketRules }
 func (*AddTicketKey) effect() effect { return changesRecords }
 
 func (c *AddTicketKey) size() int {
@@ -44,13 +45,13 @@ func (*AddTicketKey) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *AddTicketKey) apply(s *State) Result {
-	return s.unchangedResult(policyCodes[s.policy.AddTicketKey(policy.TicketKey(c.Key))])
+	return s.unchangedResult(s.policy.AddTicketKey(policy.TicketKey(c.Key)))
 }
 
 // RevokeTicketKey revokes a key. The codes are OK, Duplicate, NotFound and RulesTooOld.
 type RevokeTicketKey struct{ NS, ID string }
 
-func (*RevokeTicketKey) rules() uint32  { return TicketRules }
+func (*RevokeTicketKey) rules() uint32  { return core.TicketRules }
 func (*RevokeTicketKey) effect() effect { return changesRecords }
 func (c *RevokeTicketKey) size() int    { return namedSize(c.NS, c.ID) }
 
@@ -63,7 +64,7 @@ func (*RevokeTicketKey) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *RevokeTicketKey) apply(s *State) Result {
-	return s.unchangedResult(policyCodes[s.policy.RevokeTicketKey(c.NS, c.ID)])
+	return s.unchangedResult(s.policy.RevokeTicketKey(c.NS, c.ID))
 }
 
 // TicketKey returns the key with an id, which may be revoked.

@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // maxNamespaceTicketKeys is how many keys a namespace keeps. It is part of the rules.
@@ -13,7 +16,7 @@ const maxNamespaceTicketKeys = 32
 
 func newKeyBench(t testing.TB) *bench {
 	b := newBench(t)
-	b.entry(&SetRules{Level: TicketRules})
+	b.entry(&SetRules{Level: core.TicketRules})
 	return b
 }
 
@@ -42,45 +45,45 @@ func (b *bench) wantKeys(want string) {
 // churnKeys adds and revokes keys until the namespace has forgotten its earlier revoked ones.
 func (b *bench) churnKeys(ns string) {
 	for i := range maxNamespaceTicketKeys {
-		b.wantCode(OK, addKey(ns, fmt.Sprint(i)), &RevokeTicketKey{ns, fmt.Sprint(i)})
+		b.wantCode(core.OK, addKey(ns, fmt.Sprint(i)), &RevokeTicketKey{ns, fmt.Sprint(i)})
 	}
 }
 
 func TestRevokedTicketKeyStaysRevoked(t *testing.T) {
 	b := newKeyBench(t)
-	b.wantCode(OK, addKey("ns", "a"), addKey("ns", "b"), addKey("ns", "c"), addKey("ns", "d"), addKey("other", "e"))
-	b.wantCode(Duplicate, addKey("ns", "a"))
-	b.wantCode(TooManyTokens, addKey("ns", "f"))
-	b.wantCode(NotFound, &RevokeTicketKey{"other", "a"})
+	b.wantCode(core.OK, addKey("ns", "a"), addKey("ns", "b"), addKey("ns", "c"), addKey("ns", "d"), addKey("other", "e"))
+	b.wantCode(core.Duplicate, addKey("ns", "a"))
+	b.wantCode(core.TooManyTokens, addKey("ns", "f"))
+	b.wantCode(core.NotFound, &RevokeTicketKey{"other", "a"})
 	valid := b.r.core.Sum
-	b.wantCode(OK, &RevokeTicketKey{"ns", "a"}, &RevokeTicketKey{"other", "e"})
+	b.wantCode(core.OK, &RevokeTicketKey{"ns", "a"}, &RevokeTicketKey{"other", "e"})
 	if b.r.core.Sum == valid || !b.r.Unchanged() || b.r.isAdHoc("ns") || !b.r.isAdHoc("other") {
 		t.Errorf("digest %x, %d bound namespaces", b.r.core.Sum, b.r.BoundNamespaces())
 	}
-	b.wantCode(Duplicate, &RevokeTicketKey{"ns", "a"})
-	b.wantCode(Ended, addKey("ns", "a"))
-	b.wantCode(OK, addKey("ns", "f"))
+	b.wantCode(core.Duplicate, &RevokeTicketKey{"ns", "a"})
+	b.wantCode(core.Ended, addKey("ns", "a"))
+	b.wantCode(core.OK, addKey("ns", "f"))
 	b.wantKeys("-a b c d -e f")
 }
 
 func TestTicketKeysAreBounded(t *testing.T) {
 	b := newKeyBench(t)
-	b.wantCode(OK, addKey("ns", "a"))
+	b.wantCode(core.OK, addKey("ns", "a"))
 	b.churnKeys("ns")
 	if _, kept := b.r.TicketKey("ns", "a"); !kept || len(b.r.TicketKeys("ns")) != maxNamespaceTicketKeys {
 		t.Errorf("the keys are %v", b.r.TicketKeys("ns"))
 	}
 	for i := range MaxTicketKeys - 1 { // the last ones replace the revoked keys
-		b.wantCode(OK, addKey(fmt.Sprint("ns", i/MaxActiveTicketKeys), fmt.Sprint(i)))
+		b.wantCode(core.OK, addKey(fmt.Sprint("ns", i/MaxActiveTicketKeys), fmt.Sprint(i)))
 	}
-	b.wantCode(TooManyTokens, addKey("ns", "b"))
+	b.wantCode(core.TooManyTokens, addKey("ns", "b"))
 }
 
 func TestRestoreBringsBackNoRevokedTicketKey(t *testing.T) {
 	b := newKeyBench(t)
-	b.wantCode(OK, addKey("ns", "forgotten"), addKey("x", "revoked"), addKey("x", "valid"))
+	b.wantCode(core.OK, addKey("ns", "forgotten"), addKey("x", "revoked"), addKey("x", "valid"))
 	backup := b.saved()
-	b.wantCode(OK, &RevokeTicketKey{"ns", "forgotten"}, &RevokeTicketKey{"x", "revoked"}, addKey("x", "young"))
+	b.wantCode(core.OK, &RevokeTicketKey{"ns", "forgotten"}, &RevokeTicketKey{"x", "revoked"}, addKey("x", "young"))
 	b.churnKeys("ns")
 	want := fmt.Sprint(b.r.AllTicketKeys())
 	for range 2 {
@@ -93,9 +96,9 @@ func TestRestoreBringsBackNoRevokedTicketKey(t *testing.T) {
 
 func TestNewClusterGetsTheTicketKeysOfABackup(t *testing.T) {
 	lost, b := newKeyBench(t), newKeyBench(t)
-	lost.wantCode(OK, addKey("ns", "a"), addKey("ns", "b"), &RevokeTicketKey{"ns", "b"})
+	lost.wantCode(core.OK, addKey("ns", "a"), addKey("ns", "b"), &RevokeTicketKey{"ns", "b"})
 	b.passDays(1)
-	b.wantCode(OK, addKey("ns", "b"), addKey("ns", "own"))
+	b.wantCode(core.OK, addKey("ns", "b"), addKey("ns", "own"))
 	b.restart(lost.saved(), Restoration{Policy: b.r.Policy()})
 	active := slices.DeleteFunc(b.r.AllTicketKeys(), func(k TicketKey) bool { return k.RevokedAt != 0 })
 	if got, _ := b.r.TicketKey("ns", "b"); got.RevokedAt == 0 || len(active) != 2 {
@@ -105,10 +108,10 @@ func TestNewClusterGetsTheTicketKeysOfABackup(t *testing.T) {
 
 func TestLostTicketKeysAreNoticed(t *testing.T) {
 	b := newKeyBench(t)
-	b.wantCode(OK, addKey("ns", "a"))
+	b.wantCode(core.OK, addKey("ns", "a"))
 	d := b.saved()
-	delete(d.records, string(rune(KindMeta))+"ticketkeysns")
-	if _, err := d.load(); !errors.Is(err, ErrInconsistent) {
+	delete(d.records, string(rune(record.KindMeta))+"ticketkeysns")
+	if _, err := d.load(); !errors.Is(err, record.ErrInconsistent) {
 		t.Errorf("got %v", err)
 	}
 }

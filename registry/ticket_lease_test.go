@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // newVisitedFleet returns a fleet whose first leases are 20 instances. 80 leases of tickets follow,
@@ -13,7 +14,7 @@ import (
 func newVisitedFleet(t *testing.T, rule Protection) *fleet {
 	t.Helper()
 	f := newFleet(t, 20, rule)
-	f.apply(&SetRules{Level: TicketRules})
+	f.apply(&SetRules{Level: core.TicketRules})
 	for i := range 80 {
 		out := f.apply(&Grant{NS: "ns", ID: fmt.Sprint(ticketid.Prefix("eve"), i), TTL: 1000, Spec: Spec{Service: "web", Owner: "eve"}})
 		f.epochs, f.seqs, f.silent = append(f.epochs, out.Results[0].Lease.Epoch), append(f.seqs, 0), append(f.silent, false)
@@ -62,7 +63,7 @@ func TestContendersInTheIDSpaceOfTicketsPreventNoHold(t *testing.T) {
 	rule := third
 	rule.Service = ""
 	f := newFleet(t, 20, rule)
-	f.apply(&SetRules{Level: TicketRules})
+	f.apply(&SetRules{Level: core.TicketRules})
 	f.apply(&Contend{Grant: Grant{NS: "ns", ID: ticketid.Prefix("eve") + "lock:a", TTL: 60_000, Spec: Spec{Owner: "eve"}, IfAbsent: true}, Limit: 1})
 	f.setSilent(0, 20, true)
 	f.runFor(1500 * ms)

@@ -1,8 +1,9 @@
 package registry
 
 import (
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Parent names the lease with which a child ends. It is zero for a lease that is no child.
@@ -52,15 +53,15 @@ func tiesSize(s *Spec) int {
 }
 
 // resolveTies returns a Grant with what it inherits from its parent, or the code of a refusal.
-func (s *State) resolveTies(c Grant) (*Grant, Code) {
+func (s *State) resolveTies(c Grant) (*Grant, core.Code) {
 	if p := &c.Spec.Parent; c.Spec.IsChild() {
 		slot, alive := s.leases.FindID(s.parentNamespace(c.NS, p), p.ID)
 		if !alive || s.leases.At(slot).Epoch != p.Epoch {
-			return nil, NoParent
+			return nil, core.NoParent
 		}
 		parent := s.leases.At(slot)
 		if parent.IsChild() || parent.IsPinged() || p.ID == c.ID {
-			return nil, BadParent
+			return nil, core.BadParent
 		}
 		owner := parent.Ties().Owner
 		if c.Spec.Owner == "" {
@@ -72,10 +73,10 @@ func (s *State) resolveTies(c Grant) (*Grant, Code) {
 		}
 	}
 	if s.overOwnerLimit(&c) {
-		return nil, OverOwnerLimit
+		return nil, core.OverOwnerLimit
 	}
 	profiles{s}.adopt(member{c.NS, c.Spec.Service, c.Spec.Owner}, &c.Spec.Person) // before a takeover ends the lease that has the newest
-	return &c, OK
+	return &c, core.OK
 }
 
 // indexTies adds a lease to the tables of children and owners, and unindexTies removes it.
@@ -108,7 +109,7 @@ type LeaveIdle struct {
 	Always bool
 }
 
-func (*LeaveIdle) rules() uint32  { return PresenceRules }
+func (*LeaveIdle) rules() uint32  { return core.PresenceRules }
 func (*LeaveIdle) effect() effect { return changesRecords }
 func (c *LeaveIdle) size() int    { return c.Leave.size() }
 
@@ -127,7 +128,7 @@ func (c *LeaveIdle) apply(s *State) Result {
 		return s.deadEpochResult(c.Leave.NS, c.Leave.ID, c.Leave.Epoch)
 	}
 	if l := s.leases.At(slot); l.Seq > c.Seq || !c.Always && !l.Ties().OnClose.Leaves {
-		return Result{Code: StaleSequence, Revision: s.core.Revision, CurrentSeq: l.Seq}
+		return Result{Code: core.StaleSequence, Revision: s.core.Revision, CurrentSeq: l.Seq}
 	}
 	return s.endByCommand(slot, ending{cause: CauseLeft}, EventLeft)
 }

@@ -3,8 +3,9 @@ package registry
 import (
 	"encoding/binary"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/policy"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // MaxTokens is how many tokens are kept. Revoked and expired ones give way to new ones.
@@ -62,11 +63,11 @@ type CreateToken struct{ Token Token }
 func (c *CreateToken) rules() uint32 {
 	switch {
 	case len(c.Token.SendTo) > 0:
-		return DeviceTokenRules
+		return core.DeviceTokenRules
 	case len(c.Token.Services) > 0:
-		return ServiceTokenRules
+		return core.ServiceTokenRules
 	}
-	return TokenRules
+	return core.TokenRules
 }
 
 func (*CreateToken) effect() effect { return changesRecords }
@@ -103,7 +104,7 @@ func (*CreateToken) decode(r *reader, kind commandKind) Command {
 }
 
 func (c *CreateToken) apply(s *State) Result {
-	return s.unchangedResult(policyCodes[s.policy.CreateToken(policy.Token(c.Token))])
+	return s.unchangedResult(s.policy.CreateToken(policy.Token(c.Token)))
 }
 
 // RevokeToken revokes the token with an id or, if FirstTokens is not empty, the first
@@ -114,7 +115,7 @@ type RevokeToken struct {
 	FirstTokens [][32]byte
 }
 
-func (*RevokeToken) rules() uint32  { return TokenRules }
+func (*RevokeToken) rules() uint32  { return core.TokenRules }
 func (*RevokeToken) effect() effect { return changesRecords }
 func (c *RevokeToken) size() int {
 	return commandOverhead + len(c.ID) + len(c.FirstTokens)*len(Token{}.Hash)
@@ -138,9 +139,9 @@ func (*RevokeToken) decode(r *reader, _ commandKind) Command {
 
 func (c *RevokeToken) apply(s *State) Result {
 	if len(c.FirstTokens) > 0 {
-		return s.unchangedResult(policyCodes[s.policy.RevokeFirstTokens(c.FirstTokens)])
+		return s.unchangedResult(s.policy.RevokeFirstTokens(c.FirstTokens))
 	}
-	return s.unchangedResult(policyCodes[s.policy.RevokeToken(c.ID)])
+	return s.unchangedResult(s.policy.RevokeToken(c.ID))
 }
 
 // Token returns the token with an id, which may be revoked or expired. It does not allocate.

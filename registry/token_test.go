@@ -9,13 +9,16 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 const dayMS = 24 * 60 * 60 * 1000
 
 func newTokenBench(t testing.TB) *bench {
 	b := newBench(t)
-	b.entry(&SetRules{Level: TokenRules})
+	b.entry(&SetRules{Level: core.TokenRules})
 	return b
 }
 
@@ -32,7 +35,7 @@ func revokeFirst(secrets ...byte) *RevokeToken {
 }
 
 // wantCode applies commands as one entry. Each must have that code.
-func (b *bench) wantCode(want Code, commands ...Command) {
+func (b *bench) wantCode(want core.Code, commands ...Command) {
 	b.t.Helper()
 	for i, r := range b.entry(commands...).Results {
 		if r.Code != want {
@@ -71,14 +74,14 @@ func TestATokenIsCreatedAndRevokedOnce(t *testing.T) {
 		ID: "a", Name: "web", Role: "service", Hash: [32]byte{1, 31: 2}, Namespaces: []string{"prod"},
 		IDs: []string{"web-*", "db"}, ExpiresAt: 9_000_000, CreatedBy: "first",
 	}
-	b.wantCode(OK, &CreateToken{want})
+	b.wantCode(core.OK, &CreateToken{want})
 	want.CreatedAt = b.wall
-	b.wantCode(Taken, createToken("a", AdminRole))
-	b.wantCode(NotFound, &RevokeToken{ID: "b"})
+	b.wantCode(core.Taken, createToken("a", AdminRole))
+	b.wantCode(core.NotFound, &RevokeToken{ID: "b"})
 	valid := b.r.core.Sum
-	b.wantCode(OK, &RevokeToken{ID: "a"})
+	b.wantCode(core.OK, &RevokeToken{ID: "a"})
 	want.RevokedAt = b.wall
-	b.wantCode(Duplicate, &RevokeToken{ID: "a"}, &CreateToken{want})
+	b.wantCode(core.Duplicate, &RevokeToken{ID: "a"}, &CreateToken{want})
 	if got, _ := b.r.Token("a"); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -91,13 +94,13 @@ func TestATokenIsCreatedAndRevokedOnce(t *testing.T) {
 }
 
 func TestNothingOfLevel2IsWrittenBelowIt(t *testing.T) {
-	for level := range uint32(TokenRules) {
+	for level := range uint32(core.TokenRules) {
 		with, without := newBench(t), newBench(t)
 		for _, b := range []*bench{with, without} {
 			b.entry(&SetRules{Level: level})
 			b.grant("a")
 		}
-		with.wantCode(RulesTooOld, createToken("a", AdminRole), revokeFirst(1), &SetQuotas{Quotas{Leases: 1}})
+		with.wantCode(core.RulesTooOld, createToken("a", AdminRole), revokeFirst(1), &SetQuotas{Quotas{Leases: 1}})
 		with.entry(&Evict{NS: "ns", ID: "a", By: "first"})
 		without.entry()
 		without.entry(&Evict{NS: "ns", ID: "a"})
@@ -114,15 +117,15 @@ func TestTheFirstTokenIsRevokedOnlyBesideAnotherAdmin(t *testing.T) {
 	b := newTokenBench(t)
 	inNS, ofIDs, expired := createToken("ns", AdminRole), createToken("ids", AdminRole), createToken("expired", AdminRole)
 	inNS.Token.Namespaces, ofIDs.Token.IDs, expired.Token.ExpiresAt = []string{"a"}, []string{"a*"}, b.wall
-	b.wantCode(OK, inNS, ofIDs, expired, createToken("op", "operator"), createToken("gone", AdminRole), &RevokeToken{ID: "gone"})
-	b.wantCode(NoOtherAdmin, revokeFirst(1, 2))
-	b.wantCode(OK, createToken("admin", AdminRole))
+	b.wantCode(core.OK, inNS, ofIDs, expired, createToken("op", "operator"), createToken("gone", AdminRole), &RevokeToken{ID: "gone"})
+	b.wantCode(core.NoOtherAdmin, revokeFirst(1, 2))
+	b.wantCode(core.OK, createToken("admin", AdminRole))
 	b.saved()
-	b.wantCode(OK, revokeFirst(1, 2))
+	b.wantCode(core.OK, revokeFirst(1, 2))
 	if b.r.FlushSize() == 0 {
 		t.Error("the revocation does not ask for a flush")
 	}
-	b.wantCode(Duplicate, revokeFirst(2))
+	b.wantCode(core.Duplicate, revokeFirst(2))
 	if !b.r.FirstTokenRevoked([32]byte{1}) || !b.r.FirstTokenRevoked([32]byte{2}) || b.r.FirstTokenRevoked([32]byte{3}) {
 		t.Errorf("the policy is %+v", b.r.Policy())
 	}
@@ -132,7 +135,7 @@ func TestEndedTokensAreKeptFor30Days(t *testing.T) {
 	b := newTokenBench(t)
 	expires := createToken("b", "reader")
 	expires.Token.ExpiresAt = b.wall + 10*dayMS
-	b.wantCode(OK, createToken("a", "reader"), expires, createToken("c", "reader"), &RevokeToken{ID: "c"})
+	b.wantCode(core.OK, createToken("a", "reader"), expires, createToken("c", "reader"), &RevokeToken{ID: "c"})
 	d := b.saved()
 	b.passDays(29)
 	b.wantTokens("a b -c")
@@ -149,7 +152,7 @@ func TestAWrongClockDestroysNoToken(t *testing.T) {
 	b := newTokenBench(t)
 	c := createToken("a", "reader")
 	c.Token.ExpiresAt = b.wall + 40*dayMS
-	b.wantCode(OK, c)
+	b.wantCode(core.OK, c)
 	b.wall += wrong
 	b.passDays(1)
 	b.wall -= wrong
@@ -160,15 +163,15 @@ func TestAWrongClockDestroysNoToken(t *testing.T) {
 func TestTokensHaveALimit(t *testing.T) {
 	b := newTokenBench(t)
 	for i := range MaxTokens {
-		b.wantCode(OK, createToken(fmt.Sprint(i), "reader"))
+		b.wantCode(core.OK, createToken(fmt.Sprint(i), "reader"))
 	}
-	b.wantCode(TooManyTokens, createToken("more", "reader"))
-	b.wantCode(OK, &RevokeToken{ID: "7"}, createToken("more", "reader"))
+	b.wantCode(core.TooManyTokens, createToken("more", "reader"))
+	b.wantCode(core.OK, &RevokeToken{ID: "7"}, createToken("more", "reader"))
 	if _, kept := b.r.Token("7"); kept {
 		t.Error("the revoked token did not give way")
 	}
 	other := newTokenBench(t)
-	other.wantCode(OK, createToken("own", AdminRole))
+	other.wantCode(core.OK, createToken("own", AdminRole))
 	other.restart(b.saved(), Restoration{Policy: other.r.Policy()})
 	if _, kept := other.r.Token("own"); !kept || len(other.r.Tokens()) != MaxTokens {
 		t.Errorf("a restore left %d tokens; the cluster's own is among them: %v", len(other.r.Tokens()), kept)
@@ -177,11 +180,11 @@ func TestTokensHaveALimit(t *testing.T) {
 
 func TestARestoreBringsBackNoRevokedToken(t *testing.T) {
 	b := newTokenBench(t)
-	b.wantCode(OK, createToken("a", AdminRole), createToken("b", "reader"), createToken("c", "reader"))
+	b.wantCode(core.OK, createToken("a", AdminRole), createToken("b", "reader"), createToken("c", "reader"))
 	backup := b.saved()
-	b.wantCode(OK, &RevokeToken{ID: "b"})
+	b.wantCode(core.OK, &RevokeToken{ID: "b"})
 	b.passDays(31) // b is forgotten
-	b.wantCode(OK, &RevokeToken{ID: "c"}, createToken("d", "reader"), revokeFirst(1), &SetQuotas{Quotas{Leases: 5}})
+	b.wantCode(core.OK, &RevokeToken{ID: "c"}, createToken("d", "reader"), revokeFirst(1), &SetQuotas{Quotas{Leases: 5}})
 	for range 2 {
 		b.restart(backup, Restoration{Policy: b.r.Policy()})
 		b.wantTokens("a -c d")
@@ -195,9 +198,9 @@ func TestARestoreBringsBackNoRevokedToken(t *testing.T) {
 
 func TestANewClusterGetsTheTokensOfABackup(t *testing.T) {
 	lost, b := newTokenBench(t), newTokenBench(t)
-	lost.wantCode(OK, createToken("a", AdminRole), createToken("b", "reader"), &RevokeToken{ID: "b"}, revokeFirst(1))
+	lost.wantCode(core.OK, createToken("a", AdminRole), createToken("b", "reader"), &RevokeToken{ID: "b"}, revokeFirst(1))
 	b.passDays(1)
-	b.wantCode(OK, createToken("own", AdminRole), createToken("typo", "reader"), &RevokeToken{ID: "typo"})
+	b.wantCode(core.OK, createToken("own", AdminRole), createToken("typo", "reader"), &RevokeToken{ID: "typo"})
 	b.restart(lost.saved(), Restoration{Policy: b.r.Policy()})
 	b.wantTokens("a -b own -typo")
 	if !b.r.FirstTokenRevoked([32]byte{1}) {
@@ -207,10 +210,10 @@ func TestANewClusterGetsTheTokensOfABackup(t *testing.T) {
 
 func TestALostTokenRecordIsNoticed(t *testing.T) {
 	b := newTokenBench(t)
-	b.wantCode(OK, createToken("a", "reader"))
+	b.wantCode(core.OK, createToken("a", "reader"))
 	d := b.saved()
-	delete(d.records, string(rune(KindMeta))+"tokena")
-	if _, err := d.load(); !errors.Is(err, ErrInconsistent) {
+	delete(d.records, string(rune(record.KindMeta))+"tokena")
+	if _, err := d.load(); !errors.Is(err, record.ErrInconsistent) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -244,14 +247,14 @@ func drawPolicyCommand(t *rapid.T) Command {
 	create.Token.ExpiresAt = rapid.Int64Range(0, 100_000).Draw(t, "expires")
 	return rapid.SampledFrom([]Command{
 		create, &RevokeToken{ID: id}, revokeFirst(id[0]), &Evict{NS: "a", ID: id, By: id},
-		&SetRules{Level: NamespaceRules}, &LimitNamespaces{}, &LimitNamespaces{Max: 1},
+		&SetRules{Level: core.NamespaceRules}, &LimitNamespaces{}, &LimitNamespaces{Max: 1},
 		addKey("a", id), addKey("x:a", id), &RevokeTicketKey{"a", id},
-		&SetRules{Level: RemovalRules}, &RecordRemoval{Server: id},
+		&SetRules{Level: core.RemovalRules}, &RecordRemoval{Server: id},
 		&WriteIncidents{Records: []IncidentRecord{{Key: IncidentKey{Table: 1, NS: "a", Name: id}, Value: id}}, Limit: 3, LimitPerNS: 2},
 		&WriteIncidents{Records: []IncidentRecord{{Key: IncidentKey{Table: 1, NS: "a", Name: id}}, {Key: IncidentKey{Table: 2}, Value: id}}},
 		&WriteJob{Write: WriteIncidents{Records: []IncidentRecord{{Key: IncidentKey{Table: 3}, Value: id}}}, IfEpoch: new(uint64), Ping: Ping{NS: "a", ID: id, TTL: 1000}, Pings: true},
 		&WriteJob{Ping: Ping{NS: "a", ID: id, TTL: 1000}, Pings: true, Leaves: true},
-		&SetRules{Level: TokenRules}, &SetQuotas{}, &SetQuotas{Quotas{Leases: 2, MailBytes: 300}},
+		&SetRules{Level: core.TokenRules}, &SetQuotas{}, &SetQuotas{Quotas{Leases: 2, MailBytes: 300}},
 		&Txn{If: []Condition{{NS: "a", ID: id}}, Then: []Command{&Grant{NS: "a", ID: id, TTL: 1000, Draining: true}, &Grant{NS: "x:a", ID: id, TTL: 1000}}},
 	}).Draw(t, "policy")
 }
@@ -277,31 +280,31 @@ func TestImageAndLogMakeTheSamePolicy(t *testing.T) {
 }
 
 func TestServicesOfATokenNeedTheirLevelAndAreStored(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: ServiceTokenRules - 1})
+	b := newBenchAt(t, &SetRules{Level: core.ServiceTokenRules - 1})
 	create := &CreateToken{Token: Token{ID: "a", Role: AdminRole, Services: []string{"pay", "web-*"}}}
-	if r, _ := b.applyOne(create); r.Code != RulesTooOld {
+	if r, _ := b.applyOne(create); r.Code != core.RulesTooOld {
 		t.Errorf("below the level: code %d", r.Code)
 	}
-	b.entry(&SetRules{Level: ServiceTokenRules}, create)
+	b.entry(&SetRules{Level: core.ServiceTokenRules}, create)
 	b.reload()
 	b.check()
 	if got, _ := b.r.Token("a"); len(got.Services) != 2 {
 		t.Errorf("the token is loaded as %+v", got)
 	}
-	b.wantCode(NoOtherAdmin, revokeFirst(1))
+	b.wantCode(core.NoOtherAdmin, revokeFirst(1))
 }
 
 func TestRecipientsOfATokenNeedTheirLevelAndAreStored(t *testing.T) {
 	for _, services := range [][]string{nil, {NoService}, {"valves"}} {
-		b := newBenchAt(t, &SetRules{Level: DeviceTokenRules - 1})
+		b := newBenchAt(t, &SetRules{Level: core.DeviceTokenRules - 1})
 		create := &CreateToken{Token: Token{ID: "a", Services: services, SendTo: []string{"backend", "hub-*"}}}
-		b.wantCode(RulesTooOld, create)
+		b.wantCode(core.RulesTooOld, create)
 
 		decoded, err := DecodeCommands(AppendCommands(nil, []Command{create}))
 		if err != nil {
 			t.Fatal(err)
 		}
-		b.entry(&SetRules{Level: DeviceTokenRules}, decoded[0])
+		b.entry(&SetRules{Level: core.DeviceTokenRules}, decoded[0])
 		b.reload()
 		b.check()
 

@@ -1,12 +1,12 @@
 package registry
 
 import (
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/bans"
-	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/incidents"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/policy"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // initTopics creates the topics. The order of the list is part of the rules and of the format of the
@@ -43,7 +43,7 @@ func (s *State) loadTopicRecord(kind record.Kind, key []byte, r *reader) error {
 			return err
 		}
 	}
-	return ErrMalformed
+	return record.ErrMalformed
 }
 
 func (s *State) settleTopics() error {

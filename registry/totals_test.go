@@ -6,8 +6,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // auditTotals compares the figures for monitoring with a recount.
@@ -33,7 +34,7 @@ func auditTotals(s *State) error {
 
 func TestOnlyInstancesLeaveTraces(t *testing.T) {
 	b := newBench(t)
-	b.entry(&SetRules{Level: LatestRules, FirstRevision: 1})
+	b.entry(&SetRules{Level: core.LatestRules, FirstRevision: 1})
 	parent := Parent{ID: "parent", Epoch: b.grant("parent")}
 	var want []ServiceTrace
 	for _, spec := range []Spec{
@@ -58,7 +59,7 @@ func TestOnlyInstancesLeaveTraces(t *testing.T) {
 
 func TestTalliesFollowTheMetaOfAChild(t *testing.T) {
 	b := newBench(t)
-	b.entry(&SetRules{Level: LatestRules, FirstRevision: 1})
+	b.entry(&SetRules{Level: core.LatestRules, FirstRevision: 1})
 	machine := Parent{ID: "agent:n1", Epoch: b.grant("agent:n1")}
 	granted, _ := b.applyOne(&Grant{NS: "ns", ID: "web@n1", Spec: Spec{Service: "web", Parent: machine, Meta: []Pair{consulMarker}}})
 	for i, step := range []struct {

@@ -1,6 +1,10 @@
 package registry
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/core"
+)
 
 // metaWeight is the key in a lease's meta for the weight of its SRV record.
 const metaWeight = "weight"
@@ -8,7 +12,7 @@ const metaWeight = "weight"
 // previousTraffic returns Result.Previous for a change of a live lease. The node that has received the request
 // audits the change, and its own replica may be behind.
 func (s *State) previousTraffic(before, after *Lease) *Lease {
-	if s.core.Rules < previousRules {
+	if s.core.Rules < core.PreviousRules {
 		return nil
 	}
 

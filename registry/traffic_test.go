@@ -3,6 +3,8 @@ package registry
 import (
 	"reflect"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func TestPreviousTrafficReachesOnlyFollowersThatKnowIt(t *testing.T) {
@@ -11,12 +13,12 @@ func TestPreviousTrafficReachesOnlyFollowersThatKnowIt(t *testing.T) {
 	moved.Spec.Port, loaded.Spec.Meta = 81, before.Spec.Meta[1:]
 
 	var s State
-	s.core.Rules = previousRules - 1
+	s.core.Rules = core.PreviousRules - 1
 	if got := s.previousTraffic(&before, &moved); got != nil {
 		t.Errorf("an earlier release would close its link at %+v", got)
 	}
 
-	s.core.Rules = previousRules
+	s.core.Rules = core.PreviousRules
 	if got := s.previousTraffic(&before, &loaded); got != nil {
 		t.Errorf("other meta are no traffic, but got %+v", got)
 	}

@@ -4,7 +4,8 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Txn changes several leases at once, if none that its proposer has read changed since. The
@@ -18,7 +19,7 @@ type Txn struct {
 }
 
 func (c *Txn) rules() uint32 {
-	level := uint32(TxnRules)
+	level := uint32(core.TxnRules)
 	for _, step := range c.Then {
 		level = max(level, step.rules())
 	}
@@ -76,13 +77,13 @@ func (c *Txn) apply(s *State) Result {
 			revision = s.leases.At(slot).Revision
 		}
 		if revision != want.Revision {
-			return s.unchangedResult(Superseded)
+			return s.unchangedResult(core.Superseded)
 		}
 	}
 	for _, step := range c.Then {
 		if g, ok := step.(*Grant); ok && s.overLeaseQuota(g.NS) {
 			if _, alive := s.leases.FindID(g.NS, g.ID); !alive {
-				return s.unchangedResult(OverQuota)
+				return s.unchangedResult(core.OverQuota)
 			}
 		}
 	}
@@ -95,7 +96,7 @@ func (c *Txn) apply(s *State) Result {
 		}
 	}
 	s.entry.inTxn = false
-	return s.unchangedResult(OK)
+	return s.unchangedResult(core.OK)
 }
 
 // Condition is true if the live lease of an id has that Lease.Revision, or with 0 if the id

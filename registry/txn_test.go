@@ -3,24 +3,26 @@ package registry
 import (
 	"reflect"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func TestATxnHasAllOfItsEffectsOrNone(t *testing.T) {
 	b := newTokenBench(t)
 	epoch := b.grant("a")
 	steps := []Command{&Leave{NS: "ns", ID: "a", Epoch: epoch}, &Grant{NS: "ns", ID: "b", TTL: 1000, Draining: true}}
-	b.wantCode(Superseded, &Txn{[]Condition{{"ns", "a", 0}}, steps}, &Txn{[]Condition{{"ns", "a", epoch}, {"ns", "b", epoch}}, steps})
+	b.wantCode(core.Superseded, &Txn{[]Condition{{"ns", "a", 0}}, steps}, &Txn{[]Condition{{"ns", "a", epoch}, {"ns", "b", epoch}}, steps})
 
 	txn := &Txn{[]Condition{{"ns", "a", epoch}, {"ns", "b", 0}}, steps}
-	b.wantCode(OK, &SetQuotas{Quotas{Leases: 1}})
-	b.wantCode(OverQuota, txn)
-	b.wantCode(OK, &SetQuotas{}, &RenewNamed{"ns", "a", epoch, 1}) // a renewal breaks no condition
+	b.wantCode(core.OK, &SetQuotas{Quotas{Leases: 1}})
+	b.wantCode(core.OverQuota, txn)
+	b.wantCode(core.OK, &SetQuotas{}, &RenewNamed{"ns", "a", epoch, 1}) // a renewal breaks no condition
 	if events := b.entry(txn).Events; len(events) != 2 || events[0].Type != EventLeft || events[1].Lease.State != Draining {
 		t.Fatalf("events: %+v", events)
 	}
-	b.wantCode(Superseded, txn)
+	b.wantCode(core.Superseded, txn)
 	b.check()
-	newBenchAt(t, &SetRules{Level: 1}).wantCode(RulesTooOld, txn)
+	newBenchAt(t, &SetRules{Level: 1}).wantCode(core.RulesTooOld, txn)
 }
 
 func TestATxnDecodesOnlyWithGrantsPatchesAndLeaves(t *testing.T) {

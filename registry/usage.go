@@ -4,19 +4,16 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/internal/tableid"
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 )
 
-// Footprint estimates the bytes that records take in state.db and in the live heap.
-type Footprint = core.Footprint
-
 // Usage is the footprint of a state by kind. It is no part of the replicated state.
 type Usage struct {
-	Leases     Footprint // with all that never gives way, such as locks, jobs and declarations
-	Mail       Footprint // pending messages and dead letters
-	Tombstones Footprint
-	Incidents  Footprint // that have ended
+	Leases     core.Footprint // with all that never gives way, such as locks, jobs and declarations
+	Mail       core.Footprint // pending messages and dead letters
+	Tombstones core.Footprint
+	Incidents  core.Footprint // that have ended
 
 	Events    HistoryList
 	Ends      [endLists]HistoryList
@@ -26,7 +23,7 @@ type Usage struct {
 
 // HistoryList describes a list of records that Retention limits.
 type HistoryList struct {
-	Footprint
+	core.Footprint
 	Count  int
 	Weight uint64 // what counts towards its limit of bytes, if it has one
 }
@@ -38,11 +35,11 @@ func (u *Usage) Lists() [endLists + 3]HistoryList {
 
 // The footprints without strings. TestUsageMatchesTheHeap checks them.
 var (
-	perEvent     = Footprint{Disk: 32, Memory: 48}
-	perEnd       = Footprint{Disk: 90, Memory: 520}
-	perChild     = Footprint{Memory: 110}
-	perLock      = Footprint{Memory: 400}
-	perTableItem = Footprint{Disk: 60, Memory: 400}
+	perEvent     = core.Footprint{Disk: 32, Memory: 48}
+	perEnd       = core.Footprint{Disk: 90, Memory: 520}
+	perChild     = core.Footprint{Memory: 110}
+	perLock      = core.Footprint{Memory: 400}
+	perTableItem = core.Footprint{Disk: 60, Memory: 400}
 )
 
 // decodedCopies is how often a node has a record of WriteIncidents in memory, since its readers decode it.
@@ -74,8 +71,8 @@ func (s *State) Usage() Usage {
 }
 
 // TableFootprint returns the footprint of records of WriteIncidents whose values have that size in all.
-func TableFootprint(count, bytes int) Footprint {
-	return perTableItem.Times(count).Plus(Footprint{Disk: uint64(bytes), Memory: decodedCopies * uint64(bytes)})
+func TableFootprint(count, bytes int) core.Footprint {
+	return perTableItem.Times(count).Plus(core.Footprint{Disk: uint64(bytes), Memory: decodedCopies * uint64(bytes)})
 }
 
 func (g *eventLog) usage() HistoryList {
@@ -88,18 +85,18 @@ func (l *certificateList) usage() HistoryList {
 }
 
 // MailFootprint returns the most that a command can add to the mail, or zero if it sends none. It needs no state.
-func MailFootprint(cmd Command) Footprint {
+func MailFootprint(cmd Command) core.Footprint {
 	switch c := cmd.(type) {
 	case *Send:
 		return mail.MessageFootprint(len(c.Body.Data), 0)
 	case *Deliver:
 		return mail.MessageFootprint(len(c.Body.Data), MaxRecipientLeases)
 	}
-	return Footprint{}
+	return core.Footprint{}
 }
 
 // MailFootprint is like the function MailFootprint, but counts the present recipients.
-func (s *State) MailFootprint(cmd Command) Footprint {
+func (s *State) MailFootprint(cmd Command) core.Footprint {
 	c, ok := cmd.(*Deliver)
 	if !ok {
 		return MailFootprint(cmd)

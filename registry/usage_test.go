@@ -5,9 +5,12 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
-func (u *Usage) total() Footprint {
+func (u *Usage) total() core.Footprint {
 	sum := u.Leases.Plus(u.Mail, u.Tombstones, u.Incidents)
 	for _, list := range u.Lists() {
 		sum = sum.Plus(list.Footprint)
@@ -31,7 +34,7 @@ func (b *bench) inBatches(n int, command func(i int) Command) {
 			commands = append(commands, command(i))
 		}
 		for _, r := range b.entry(commands...).Results {
-			if r.Code != OK {
+			if r.Code != core.OK {
 				b.t.Fatalf("%T: got %v, want OK", commands[0], r.Code)
 			}
 		}
@@ -114,13 +117,13 @@ var usageLoads = map[string]func(b *bench){
 func TestUsageMatchesTheHeap(t *testing.T) {
 	for name, fill := range usageLoads {
 		t.Run(name, func(t *testing.T) {
-			b := newBenchAt(t, &SetRules{Level: LatestRules})
+			b := newBenchAt(t, &SetRules{Level: core.LatestRules})
 			before := liveHeap()
 			fill(b)
 
 			const pageOverhead = 20 // of a record in state.db
 			var stored int
-			b.r.Flush(func(_ Kind, key, value []byte) {
+			b.r.Flush(func(_ record.Kind, key, value []byte) {
 				if value != nil {
 					stored += len(key) + len(value) + pageOverhead
 				}
@@ -142,20 +145,20 @@ func TestUsageMatchesTheHeap(t *testing.T) {
 }
 
 func TestUsageReturnsToZero(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: LatestRules})
+	b := newBenchAt(t, &SetRules{Level: core.LatestRules})
 	b.sendToRoom(10, 10)
 	b.entry(&Deliver{NS: "ns", Owner: longID("user", 1), Message: messageID(99), TTL: 1000, Body: Body{Data: []byte("hello")}})
 	b.entry(&Patch{NS: "ns", ID: longID("tab", 1), Epoch: b.r.EpochOf("ns", longID("tab", 1)), Meta: &[]Pair{{"a", "b"}}})
 	b.ackAll("tab", 10)
 	b.inBatches(10, func(i int) Command { return &Evict{NS: "ns", ID: longID("tab", i)} })
 
-	if u := b.r.Usage(); u.Leases != (Footprint{}) || u.Mail != (Footprint{}) {
+	if u := b.r.Usage(); u.Leases != (core.Footprint{}) || u.Mail != (core.Footprint{}) {
 		t.Errorf("got %+v of leases and %+v of mail, want none", u.Leases, u.Mail)
 	}
 }
 
 func TestBudgetLimitsTrimInStepsAndSurviveALoad(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: LatestRules})
+	b := newBenchAt(t, &SetRules{Level: core.LatestRules})
 	b.visit(3*forgetFloor, 100)
 	limits := Retention{CertificateBytes: 50_000, Sightings: 10}
 	b.entry(&Serve{Term: 1, ClusterID: "c", Retention: limits})
@@ -177,13 +180,13 @@ func TestBudgetLimitsTrimInStepsAndSurviveALoad(t *testing.T) {
 }
 
 func TestBudgetLimitsNeedTheirLevel(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: BudgetRules - 1})
-	b.wantCode(RulesTooOld, &Serve{Term: 1, ClusterID: "c", Retention: Retention{Sightings: 10}})
-	b.wantCode(RulesTooOld, &Serve{Term: 1, ClusterID: "c", Retention: Retention{CertificateBytes: 10}})
+	b := newBenchAt(t, &SetRules{Level: core.BudgetRules - 1})
+	b.wantCode(core.RulesTooOld, &Serve{Term: 1, ClusterID: "c", Retention: Retention{Sightings: 10}})
+	b.wantCode(core.RulesTooOld, &Serve{Term: 1, ClusterID: "c", Retention: Retention{CertificateBytes: 10}})
 }
 
 func TestOnlyAConsiderablyLargerLeaseCountsAsGrowth(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: LatestRules})
+	b := newBenchAt(t, &SetRules{Level: core.LatestRules})
 	b.entry(visitor(1, 1000))
 	large := strings.Repeat("x", 1000)
 

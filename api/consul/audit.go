@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // auditor is an Access that keeps an audit log.
@@ -23,10 +24,10 @@ type requestKey struct{}
 
 // audit records an update by which a request ends a lease or changes its traffic. result and err are the
 // outcome of its transaction.
-func (u *update) audit(ctx context.Context, result registry.Code, err error) {
+func (u *update) audit(ctx context.Context, result core.Code, err error) {
 	log, audits := u.cfg.Access.(auditor)
 	r, requested := ctx.Value(requestKey{}).(*request)
-	if !audits || !requested || err == nil && result != registry.OK {
+	if !audits || !requested || err == nil && result != core.OK {
 		return
 	}
 	if action, id, attrs := u.describe(); action != "" {

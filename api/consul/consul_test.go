@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const (
@@ -135,7 +136,7 @@ func TestTheUpkeepRenewsLeasesThatNoClientRenews(t *testing.T) {
 		n.View(func(*registry.Replica, time.Duration) { n.behind = 0 })
 		backoff.Sleep(n.t.Context(), 2*renewEvery)
 		u := n.beginUpdate(catalog.ServiceKey("", "db"))
-		for _, id := range []registry.Identity{u.public(), u.hidden(u.key)} {
+		for _, id := range []core.Identity{u.public(), u.hidden(u.key)} {
 			if l := u.readLease(id); l.Renewals != 1 {
 				n.t.Errorf("%v was renewed %d times, want once", id, l.Renewals)
 			}

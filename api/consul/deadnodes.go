@@ -9,19 +9,20 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // The records of a node with KeepDead are children of a hidden lease, its anchor, instead of the
 // agent's lease. The anchor has the longer TTL, and every request with the node's record renews it.
 // So the state machine removes a dead node, too.
 
-func (u *update) anchorOf(node string) registry.Identity {
+func (u *update) anchorOf(node string) core.Identity {
 	return u.hidden(catalog.TimerPrefix + "anchor/" + node)
 }
 
 // anchoring is the anchor of a node as it is, and as it shall be.
 type anchoring struct {
-	registry.Identity
+	core.Identity
 	lease *registry.Lease // nil if there is none
 	ttl   uint32          // in milliseconds; 0 if there shall be none
 }
@@ -34,7 +35,7 @@ func (n *nodeUpdate) readAnchoring(fence *update) anchoring {
 		a.ttl = a.lease.TTL
 	case node == nil:
 	case node.KeepDead > 0:
-		a.ttl = uint32(node.KeepDead/time.Millisecond) + fence.readLease(registry.Identity{NS: n.cfg.Namespace, ID: n.machine.ID}).TTL
+		a.ttl = uint32(node.KeepDead/time.Millisecond) + fence.readLease(core.Identity{NS: n.cfg.Namespace, ID: n.machine.ID}).TTL
 	}
 	return a
 }

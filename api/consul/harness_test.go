@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // testNode is a cluster of one replica without Raft and without a judge. The tests of
@@ -30,7 +31,7 @@ type testNode struct {
 func newTestNode(t *testing.T) *testNode {
 	n := &testNode{t: t, Store: replicatest.New(), status: api.Status{Leader: "n1", StalenessKnown: true}}
 	n.Clock = func() time.Time { return time.Now().Add(-n.behind) }
-	n.apply(&registry.SetRules{Level: registry.LatestRules, FirstRevision: 100})
+	n.apply(&registry.SetRules{Level: core.LatestRules, FirstRevision: 100})
 	var err error
 	if n.Server, err = New(Config{Node: n, Access: n, MaxWaiters: 2}); err != nil {
 		t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // A transaction of a node update ends with the record that reaches one of these limits.
@@ -103,7 +104,7 @@ func (s *Server) UpdateNode(hr *http.Request, ns, node string, given wire.NodeUp
 
 func (n *nodeUpdate) plan() (*nodePlan, error) {
 	nodeKey := catalog.NodeKey(n.name)
-	p := &nodePlan{fence: &update{cfg: &n.cfg, parent: n.machine, read: make(map[registry.Identity]*registry.Lease)}}
+	p := &nodePlan{fence: &update{cfg: &n.cfg, parent: n.machine, read: make(map[core.Identity]*registry.Lease)}}
 	n.cfg.Node.View(func(r *registry.Replica, mono time.Duration) {
 		p.fence.now, p.Revision = r.ClusterNow(mono), r.Revision()
 	})
@@ -156,7 +157,7 @@ func (p *nodePlan) addKeys(parent string, epoch uint64) {
 // planFence checks the epoch and the sequence number. The number is the address of a hidden lease
 // that no catalog shows.
 func (n *nodeUpdate) planFence(fence *update) error {
-	machine := fence.readLease(registry.Identity{NS: n.cfg.Namespace, ID: n.machine.ID})
+	machine := fence.readLease(core.Identity{NS: n.cfg.Namespace, ID: n.machine.ID})
 	if machine == nil || machine.Epoch != n.machine.Epoch {
 		var why registry.Result
 		n.cfg.Node.View(func(r *registry.Replica, _ time.Duration) {
@@ -170,7 +171,7 @@ func (n *nodeUpdate) planFence(fence *update) error {
 	id := fence.hidden(catalog.TimerPrefix + "sequence/" + n.name)
 	if l := fence.readLease(id); l != nil && l.Spec.Parent.Epoch == n.machine.Epoch {
 		if highest, _ := strconv.ParseUint(l.Spec.Address, 10, 64); n.seq < highest {
-			return (&problem.Refusal{Code: registry.StaleSequence, Current: highest}).Err()
+			return (&problem.Refusal{Code: core.StaleSequence, Current: highest}).Err()
 		}
 	}
 	fence.ensureLease(fence.newGrant(id, registry.Spec{Service: tiedService, Address: strconv.FormatUint(n.seq, 10)}, 0), false)
@@ -186,7 +187,7 @@ func (n *nodeUpdate) planKey(p *nodePlan, key string) (*update, error) {
 	fence := p.fence
 	u := &update{
 		cfg: &n.cfg, key: key, now: fence.now, parent: n.machine, anchor: p.anchor.parent(), agentNode: fence.agentNode,
-		read: make(map[registry.Identity]*registry.Lease),
+		read: make(map[core.Identity]*registry.Lease),
 	}
 	l := u.readLease(u.hidden(key))
 	u.Stored = catalog.DecodeRecord(l)
@@ -201,7 +202,7 @@ func (n *nodeUpdate) planKey(p *nodePlan, key string) (*update, error) {
 			return nil, problem.Invalid("records", "records: %q is missing: send the record of the node first", key)
 		}
 		if named {
-			showDrain(u.Record, fence.readLease(registry.Identity{NS: n.cfg.Namespace, ID: n.machine.ID}))
+			showDrain(u.Record, fence.readLease(core.Identity{NS: n.cfg.Namespace, ID: n.machine.ID}))
 		}
 		fence.agentNode, u.agentNode = u.Record, u.Record
 		return u, u.planCommands()
@@ -269,9 +270,9 @@ func (s *Server) commitNodePlan(ctx context.Context, p *nodePlan) error {
 		u.audit(ctx, result.Code, err)
 	}
 	switch {
-	case err != nil || result.Code == registry.OK:
+	case err != nil || result.Code == core.OK:
 		return err
-	case result.Code == registry.OverQuota:
+	case result.Code == core.OverQuota:
 		return overQuota(p.fence.cfg.Namespace)
 	}
 	return errConflict

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const (
@@ -154,7 +154,7 @@ func (d *deferredOutputs) withhold(u *update) map[checkRef]deferredOutput {
 }
 
 // lastRenewal returns the epoch and the seq of the last lease of an id, which may have ended.
-func (u *update) lastRenewal(id registry.Identity) (epoch, seq uint64) {
+func (u *update) lastRenewal(id core.Identity) (epoch, seq uint64) {
 	if l := u.readLease(id); l != nil {
 		return l.Epoch, l.Seq
 	}

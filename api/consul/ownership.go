@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // tiedService is the service of the leases in the record namespace that end with an agent's
@@ -44,7 +44,7 @@ func (s *Server) endAgent(ctx context.Context, node string) error {
 			return nil
 		}
 		u.Record = nil // for the audit log
-		u.endLease(registry.Identity{NS: u.cfg.Namespace, ID: catalog.MachineID(node)})
+		u.endLease(core.Identity{NS: u.cfg.Namespace, ID: catalog.MachineID(node)})
 		u.endLease(u.anchorOf(node))
 		if err := s.commitUpdate(ctx, u); !errors.Is(err, errConflict) || ctx.Err() != nil {
 			return err

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // stored returns a record as the registry has it.
@@ -228,7 +229,7 @@ func TestNodesFromBeforeAnUpgradeAreFoundInAnyCase(t *testing.T) {
 		n := newTestNode(t)
 		n.want(`PUT catalog/register {"Node":"Ext1","Address":"h","Service":{"Service":"db"}}`, 200)
 		stored, _ := n.Replica.Lease(n.cfg.recordNS(), catalog.NodeKey("Ext1"))
-		if r := n.apply(&registry.Patch{NS: stored.NS, ID: stored.ID, Epoch: stored.Epoch, Tags: &[]string{}}); r.Code != registry.OK {
+		if r := n.apply(&registry.Patch{NS: stored.NS, ID: stored.ID, Epoch: stored.Epoch, Tags: &[]string{}}); r.Code != core.OK {
 			t.Fatalf("removing the tag: got code %v, want OK", r.Code)
 		}
 

@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 var _ api.ConsulAPI = (*Server)(nil)
@@ -77,7 +78,7 @@ func (r *request) relayingNode() string {
 
 // tieToAgent makes a new record end with the lease of a node's agent.
 func (u *update) tieToAgent(node string) error {
-	machine := u.readLease(registry.Identity{NS: u.cfg.Namespace, ID: catalog.MachineID(node)})
+	machine := u.readLease(core.Identity{NS: u.cfg.Namespace, ID: catalog.MachineID(node)})
 	if machine == nil || !canBeMachine(machine) {
 		return badRequest("Invalid Node %q: sessions are on the node %q or on the node of a running agent", node, u.cfg.NodeName)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // One of 5,000 instances changes its port, and 200 blocking queries with different filters follow.
@@ -28,7 +29,7 @@ func BenchmarkFilteredQueries(b *testing.B) {
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			n := &testNode{Store: replicatest.New(), status: api.Status{Leader: "n1", StalenessKnown: true}}
-			n.apply(&registry.SetRules{Level: registry.LatestRules, FirstRevision: 100})
+			n.apply(&registry.SetRules{Level: core.LatestRules, FirstRevision: 100})
 			n.Server, _ = New(Config{Node: n, Access: n})
 			grant := func(i int, port uint16) {
 				spec := registry.Spec{Service: fmt.Sprint("s", i), Address: "10.0.0.9", Port: port, Tags: []string{fmt.Sprint("team-", i%watchers)}}

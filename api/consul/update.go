@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // errConflict says that a lease changed after an update had read it.
@@ -49,7 +50,7 @@ type update struct {
 	// recordSize is the size of the planned record in bytes.
 	recordSize int
 
-	read     map[registry.Identity]*registry.Lease
+	read     map[core.Identity]*registry.Lease
 	txn      registry.Txn
 	renewals []*registry.Lease
 }
@@ -84,7 +85,7 @@ func (s *Server) beginUpdate(key string) *update { return s.beginUpdateIn(&s.cfg
 
 // beginUpdateIn is beginUpdate in the namespace of cfg.
 func (s *Server) beginUpdateIn(cfg *Config, key string) *update {
-	u := &update{cfg: cfg, key: key, read: make(map[registry.Identity]*registry.Lease)}
+	u := &update{cfg: cfg, key: key, read: make(map[core.Identity]*registry.Lease)}
 	s.node.View(func(r *registry.Replica, mono time.Duration) { u.now = r.ClusterNow(mono) })
 	l := u.readLease(u.hidden(key))
 	u.Stored, u.Record = catalog.DecodeRecord(l), catalog.DecodeRecord(l)
@@ -105,16 +106,16 @@ func (s *Server) beginUpdateIn(cfg *Config, key string) *update {
 	return u
 }
 
-func (u *update) hidden(id string) registry.Identity {
-	return registry.Identity{NS: u.cfg.recordNS(), ID: id}
+func (u *update) hidden(id string) core.Identity {
+	return core.Identity{NS: u.cfg.recordNS(), ID: id}
 }
 
 // public names the lease of the service.
-func (u *update) public() registry.Identity {
-	return registry.Identity{NS: u.cfg.Namespace, ID: catalog.IDOfKey(u.key)}
+func (u *update) public() core.Identity {
+	return core.Identity{NS: u.cfg.Namespace, ID: catalog.IDOfKey(u.key)}
 }
 
-func (u *update) timerOf(r *catalog.Record, checkID string) registry.Identity {
+func (u *update) timerOf(r *catalog.Record, checkID string) core.Identity {
 	if r.MainCheck().ID == checkID {
 		return u.public()
 	}
@@ -122,7 +123,7 @@ func (u *update) timerOf(r *catalog.Record, checkID string) registry.Identity {
 }
 
 // readLease returns a live lease or nil, and the same on every call.
-func (u *update) readLease(id registry.Identity) *registry.Lease {
+func (u *update) readLease(id core.Identity) *registry.Lease {
 	l, known := u.read[id]
 	if known {
 		return l
@@ -139,7 +140,7 @@ func (u *update) readLease(id registry.Identity) *registry.Lease {
 }
 
 // readEnd returns the latest end record of an id, or the zero value.
-func (u *update) readEnd(id registry.Identity) (end registry.Certificate) {
+func (u *update) readEnd(id core.Identity) (end registry.Certificate) {
 	u.cfg.Node.View(func(r *registry.Replica, _ time.Duration) { end, _ = r.Certificate(id.NS, id.ID) })
 	return end
 }
@@ -269,7 +270,7 @@ func (u *update) planRecord() error {
 }
 
 // newGrant returns a grant. A ttl of 0 stands for the TTL of the parent, or else for lastingTTL.
-func (u *update) newGrant(id registry.Identity, spec registry.Spec, ttl time.Duration) *registry.Grant {
+func (u *update) newGrant(id core.Identity, spec registry.Spec, ttl time.Duration) *registry.Grant {
 	if spec.Parent = u.parent; !spec.IsChild() {
 		ttl = cmp.Or(ttl, lastingTTL)
 	}
@@ -278,7 +279,7 @@ func (u *update) newGrant(id registry.Identity, spec registry.Spec, ttl time.Dur
 
 // ensureLease makes a lease what g would grant, and keeps its epoch if a patch is enough.
 func (u *update) ensureLease(g *registry.Grant, renew bool) {
-	l, to := u.readLease(registry.Identity{NS: g.NS, ID: g.ID}), &g.Spec
+	l, to := u.readLease(core.Identity{NS: g.NS, ID: g.ID}), &g.Spec
 	if l == nil || g.TTL != 0 && l.TTL != g.TTL || l.Spec.Service != to.Service || l.Spec.Parent.Epoch != to.Parent.Epoch {
 		u.txn.Then = append(u.txn.Then, g)
 		return
@@ -310,7 +311,7 @@ func hasHost(spec *registry.Spec) bool {
 	return slices.ContainsFunc(spec.Meta, func(p registry.Pair) bool { return p.Key == hostname.MetaKey })
 }
 
-func (u *update) endLease(id registry.Identity) {
+func (u *update) endLease(id core.Identity) {
 	l := u.readLease(id)
 	if l == nil {
 		return
@@ -352,9 +353,9 @@ func (s *Server) commitUpdate(ctx context.Context, updates ...*update) error {
 		u.audit(ctx, result.Code, err)
 	}
 	switch {
-	case err != nil || result.Code == registry.OK:
+	case err != nil || result.Code == core.OK:
 		return err
-	case result.Code == registry.OverQuota:
+	case result.Code == core.OverQuota:
 		return refuse(http.StatusTooManyRequests, "Namespace %q has reached its quota of leases: deregister something, or raise the quota", s.cfg.Namespace)
 	}
 	return errConflict
@@ -364,7 +365,7 @@ func (s *Server) commitUpdate(ctx context.Context, updates ...*update) error {
 // already, another renewal was committed since, which extends the lease just as well.
 func (s *Server) renewLease(ctx context.Context, l *registry.Lease) error {
 	result, _, err := s.node.Beat(ctx, l.NS, l.ID, l.Epoch, l.Seq+1)
-	if err != nil || result.Code == registry.OK || result.Code == registry.Duplicate || result.Code == registry.StaleSequence {
+	if err != nil || result.Code == core.OK || result.Code == core.Duplicate || result.Code == core.StaleSequence {
 		return err
 	}
 	return errConflict

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const (
@@ -111,7 +112,7 @@ func (u *update) applyTime() error {
 		u.Record, u.overdue = nil, u.Record != nil
 		return nil
 	}
-	ids := []registry.Identity{u.hidden(u.key)}
+	ids := []core.Identity{u.hidden(u.key)}
 	if u.Record.Service != nil && u.Record.MainCheck().TTL == 0 {
 		ids = append(ids, u.public())
 	}

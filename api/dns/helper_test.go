@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const patience = time.Minute
@@ -58,7 +59,7 @@ func (f *fixture) setStatus(status api.Status) {
 }
 
 func (f *fixture) apply(c registry.Command) {
-	if code := f.Apply(c).Results[0].Code; code != registry.OK {
+	if code := f.Apply(c).Results[0].Code; code != core.OK {
 		f.t.Fatalf("%+v: code %v", c, code)
 	}
 }

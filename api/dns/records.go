@@ -9,6 +9,7 @@ import (
 
 	records "github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // This file reads the records of the Consul API: nodes, and the weights of services.
@@ -133,9 +134,9 @@ func (c *catalog) readNodeNames() (dir *directory, size int) {
 }
 
 // registrationOf names the lease of an instance that has a record, or is nil.
-func registrationOf(row *registry.Row, spec *registry.Spec) *registry.Identity {
+func registrationOf(row *registry.Row, spec *registry.Spec) *core.Identity {
 	if !records.IsMarked(&registry.Lease{Spec: *spec}) {
 		return nil
 	}
-	return &registry.Identity{NS: row.NS, ID: row.ID()}
+	return &core.Identity{NS: row.NS, ID: row.ID()}
 }

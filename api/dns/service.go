@@ -11,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // weightKey is the key in a lease's meta for the weight of its SRV record.
@@ -46,7 +47,7 @@ type instance struct {
 	ready    bool
 	fallback bool // it is held, and counts as ready in a query that finds no ready instance
 	// registration names the lease if it has a record, whose weights then count.
-	registration *registry.Identity
+	registration *core.Identity
 }
 
 // service is a copy of the listed instances of a service. Queries share it.

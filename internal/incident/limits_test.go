@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func newPlayer(t testing.TB, script string) *player {
@@ -152,11 +153,11 @@ func TestQuietClusterCommitsNothing(t *testing.T) {
 
 func TestDataWithoutIncidentsShowsWhatIsStillWrong(t *testing.T) {
 	const incidents = "open: service web died 1/2; ended: instance app recovered after 1m0s"
-	p := &player{World: incidenttest.NewWorldAt(t, registry.IncidentRules-1, registry.Retention{})}
+	p := &player{World: incidenttest.NewWorldAt(t, core.IncidentRules-1, registry.Retention{})}
 	p.Leaderless = true
 	p.playAll("up web-1 web-2 app; 1m; fail web-1 app; 1m; up app; 1h")
 
-	p.MustApply(&registry.SetRules{Level: registry.MinServingRules})
+	p.MustApply(&registry.SetRules{Level: core.MinServingRules})
 	p.FailOver()
 	p.playAll(incidents)
 

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // These tests cover days. The tests of package node cover the rest with whole nodes.
@@ -57,7 +58,7 @@ func (w *mailWorld) expect(d time.Duration, want ...string) {
 
 func TestUnreadMailWarnsForADay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newMailWorld(t, registry.LatestRules)
+		w := newMailWorld(t, core.LatestRules)
 		w.send("billing", time.Hour)
 		for i := range 500 {
 			w.send(fmt.Sprint("valve-", i), defaultMailTTL)
@@ -81,7 +82,7 @@ func TestUnreadMailWarnsForADay(t *testing.T) {
 
 func TestMailOpensNoIncidentBelowItsRulesLevel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newMailWorld(t, registry.ReliableMailRules-1)
+		w := newMailWorld(t, core.ReliableMailRules-1)
 		w.send("export", defaultMailTTL)
 		w.MustApply(&registry.Nack{NS: ns, ID: "billing", Messages: []registry.MessageID{w.send("billing", defaultMailTTL)}})
 

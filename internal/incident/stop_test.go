@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func TestServiceStaysExpected(t *testing.T) {
@@ -149,10 +150,10 @@ func TestEndOfAStopNamesTheDeclaration(t *testing.T) {
 }
 
 func TestServicesThatWereStoppedBeforeTheUpgradeStayQuiet(t *testing.T) {
-	p := &player{World: incidenttest.NewWorldAt(t, registry.AlertRules-1, registry.DefaultRetention())}
+	p := &player{World: incidenttest.NewWorldAt(t, core.AlertRules-1, registry.DefaultRetention())}
 	p.playAll("server older-1 old-1 new-1; 1m; leave older-1; 1m")
 	p.play("leave old-1") // no leader has seen that
-	p.MustApply(&registry.SetRules{Level: registry.AlertRules})
+	p.MustApply(&registry.SetRules{Level: core.AlertRules})
 
 	p.FailOver()
 	p.Snapshot()

@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // reportWithMeta commits a report from a host that sets the keys, and returns the meta of the lease.
@@ -24,7 +25,7 @@ func (r *replica) reportWithMeta(t *testing.T, report Report, host string, keys 
 	if err := j.Report(report, wire.MaxPingTTL); err != nil {
 		t.Fatal(err)
 	}
-	if code := r.apply(1000, j.Command(0)).Code; code != registry.OK {
+	if code := r.apply(1000, j.Command(0)).Code; code != core.OK {
 		t.Fatalf("%v: code %d", keys, code)
 	}
 	l, _ := r.Replica.Lease("a", "job")

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // The limits of the jobs that have a record. Declared jobs may take as many again, so that pings
@@ -29,7 +30,7 @@ type basis struct {
 	restored                        bool   // origin is that of a restore
 }
 
-func readBasis(r *registry.Replica, who registry.Identity) basis {
+func readBasis(r *registry.Replica, who core.Identity) basis {
 	record, expectation, heartbeats := ledger.JobKeys(who)
 	b := basis{stored: r.IncidentValue(record), expectation: r.IncidentValue(expectation), heartbeats: r.IncidentValue(heartbeats)}
 	b.origin, b.restored = r.Origin(), r.WasRestored()
@@ -43,7 +44,7 @@ func readBasis(r *registry.Replica, who registry.Identity) basis {
 // Job is one job at one moment, with the changes that were made to it since. It need not exist.
 type Job struct {
 	record
-	who         registry.Identity
+	who         core.Identity
 	basis       basis
 	declaration wire.Expectation // zero unless it is declared
 	foreign     bool             // the id has a lease that is not pinged
@@ -69,7 +70,7 @@ type Job struct {
 
 // Load reads a job, and brings it up to date with its lease and its expectation.
 func Load(view ledger.View, ns, id string) *Job {
-	j := &Job{who: registry.Identity{NS: ns, ID: id}}
+	j := &Job{who: core.Identity{NS: ns, ID: id}}
 	var lease registry.Lease
 	var end registry.Certificate
 	var succeededAt int64

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 type replica struct{ *replicatest.Store }
@@ -46,7 +47,7 @@ func TestStaleChangeIsRefused(t *testing.T) {
 	for _, first := range []registry.Command{r.plan(t, "job", Report{}), &registry.Evict{NS: "a", ID: "job"}, declare("job")} {
 		start := r.plan(t, "job", Report{RunReport: wire.RunReport{Start: true}})
 		r.apply(0, first)
-		if code := r.apply(0, start).Code; code != registry.Superseded {
+		if code := r.apply(0, start).Code; code != core.Superseded {
 			t.Errorf("after %T: code %d", first, code)
 		}
 	}
@@ -96,7 +97,7 @@ func TestHeartbeatIsSmallAndMakesNoEvent(t *testing.T) {
 	for range 3 {
 		r.apply(10_000, &registry.Check{})
 		c := r.plan(t, "job", Report{RunReport: wire.RunReport{ID: "a", Start: true, Heartbeat: true}})
-		if size := registry.CommandSize(c); r.apply(0, c).Code != registry.OK || size > 512 || r.Replica.Revision() != before {
+		if size := registry.CommandSize(c); r.apply(0, c).Code != core.OK || size > 512 || r.Replica.Revision() != before {
 			t.Errorf("%d bytes, and %d events", size, r.Replica.Revision()-before)
 		}
 	}
@@ -130,7 +131,7 @@ func BenchmarkFullNamespace(b *testing.B) {
 	}
 	full := Load(r.View, "a", "0").basis.stored
 	for i := 1; i < MaxJobsPerNS; i++ {
-		key, _, _ := ledger.JobKeys(registry.Identity{NS: "a", ID: strconv.Itoa(i)})
+		key, _, _ := ledger.JobKeys(core.Identity{NS: "a", ID: strconv.Itoa(i)})
 		write := registry.WriteIncidents{Records: []registry.IncidentRecord{{Key: key, Value: full}}}
 		r.apply(0, &registry.WriteJob{Write: write, Ping: registry.Ping{NS: "a", ID: key.Name, TTL: 1e9}, Pings: true})
 	}

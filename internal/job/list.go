@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 var stateOrder = []string{wire.JobFailed, wire.JobHung, wire.JobLate, wire.JobRunning, wire.JobWaiting, wire.JobOK, wire.JobPaused}
@@ -33,7 +34,7 @@ type version struct {
 
 // IDs returns the ids that may be jobs, by namespace. They are in no order, and may be repeated.
 func (l *Lister) IDs(view ledger.View) map[string][]string {
-	var pinged []registry.Identity
+	var pinged []core.Identity
 	view(func(r *registry.Replica, _ time.Duration) { pinged = r.PingedIdentities() })
 
 	ids := map[string][]string{}
@@ -74,7 +75,7 @@ func (l *Lister) load(view ledger.View, ns string, ids []string, prefix string) 
 
 		var now version
 		view(func(r *registry.Replica, _ time.Duration) {
-			now = version{readBasis(r, registry.Identity{NS: ns, ID: id}), r.LeaseRevision(ns, id)}
+			now = version{readBasis(r, core.Identity{NS: ns, ID: id}), r.LeaseRevision(ns, id)}
 		})
 		if same, ok := before[id]; ok && same.version == now {
 			jobs, known[id] = append(jobs, same.job), same

@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // restoreAfter continues as if the present state were restored after a gap, which cluster time does not count.
@@ -158,7 +159,7 @@ func TestBootstrapWithAFastClockIsNoRestore(t *testing.T) {
 	for _, ahead := range []time.Duration{5 * time.Minute, 24 * time.Hour} {
 		t.Run(ahead.String(), func(t *testing.T) {
 			r := newReplica()
-			r.apply(0, &registry.SetRules{Level: registry.LatestRules, FirstRevision: registry.FirstRevision(r.Wall + ahead.Milliseconds())})
+			r.apply(0, &registry.SetRules{Level: core.LatestRules, FirstRevision: registry.FirstRevision(r.Wall + ahead.Milliseconds())})
 			r.apply(0, r.plan(t, "job", Report{RunReport: wire.RunReport{ID: "a", Start: true}, Timing: hourly}))
 			r.dropOrigin()
 
@@ -170,7 +171,7 @@ func TestBootstrapWithAFastClockIsNoRestore(t *testing.T) {
 
 func TestUpgradeLeavesAPausedJobAlone(t *testing.T) {
 	r := newReplica()
-	r.apply(0, &registry.SetRules{Level: registry.LatestRules, FirstRevision: registry.FirstRevision(r.Wall)})
+	r.apply(0, &registry.SetRules{Level: core.LatestRules, FirstRevision: registry.FirstRevision(r.Wall)})
 	r.apply(1000, declare("job"))
 	r.sweepFor(t, time.Second)
 	j := Load(r.View, "a", "job")

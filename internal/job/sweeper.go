@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const (
@@ -33,7 +34,7 @@ type Sweeper struct {
 	since, next int64  // of the first and the next sweep
 	resumed     int64  // of the first sweep after the last stall
 	origin      uint64 // see basis
-	known       map[registry.Identity]swept
+	known       map[core.Identity]swept
 }
 
 // swept says until when a job needs nothing, unless its basis changes.
@@ -46,7 +47,7 @@ type swept struct {
 
 // Advice returns Job.Advice. It loads the job only if the last sweep has found another advice than the known one.
 func (s *Sweeper) Advice(ns, id, known string) string {
-	if s.known[registry.Identity{NS: ns, ID: id}].advice == known {
+	if s.known[core.Identity{NS: ns, ID: id}].advice == known {
 		return known
 	}
 	return Load(s.View, ns, id).Advice()
@@ -75,7 +76,7 @@ func (s *Sweeper) Sweep(ctx context.Context) (int, error) {
 	for i, c := range commands {
 		commits.Go(func() {
 			result, err := s.Commit(ctx, c)
-			if errs[i] = err; err == nil && result.Code != registry.OK && result.Code != registry.Superseded {
+			if errs[i] = err; err == nil && result.Code != core.OK && result.Code != core.Superseded {
 				errs[i] = fmt.Errorf("job %s of namespace %s exceeds the limit of jobs or of namespaces", c.Ping.ID, c.Ping.NS)
 			}
 		})
@@ -85,7 +86,7 @@ func (s *Sweeper) Sweep(ctx context.Context) (int, error) {
 }
 
 func (s *Sweeper) collect(now int64) (commands []*registry.WriteJob, findings []incident.Found) {
-	known := make(map[registry.Identity]swept, len(s.known))
+	known := make(map[core.Identity]swept, len(s.known))
 	for _, who := range ledger.JobIDs(s.View) {
 		if _, done := known[who]; done {
 			continue

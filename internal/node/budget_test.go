@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/node/space"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // smallMemory holds a state of about 2.5 MB.
@@ -96,7 +97,7 @@ func (c *cluster) startAtRules(level int) *runningNode {
 }
 
 func TestHistoryGivesWayToMailAndGrowsBack(t *testing.T) {
-	for name, rules := range map[string]int{"latest rules": registry.LatestRules, "previous rules": registry.BudgetRules - 1} {
+	for name, rules := range map[string]int{"latest rules": core.LatestRules, "previous rules": core.BudgetRules - 1} {
 		t.Run(name, func(t *testing.T) {
 			runInBubble(t, func(c *cluster) {
 				r := c.startAtRules(rules)

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/node/pulse"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // spaceSeen is longer than a leader takes to notice that its disk is full, to learn the
@@ -144,7 +145,7 @@ func TestWaiterLearnsOfItsTurnWhileDisksAreFull(t *testing.T) {
 		contend := func(id string) (registry.Result, error) {
 			return c.anyFollower().Do(c.t.Context(), &registry.Contend{Grant: registry.Grant{NS: "default", ID: id, Key: id, TTL: 600_000}, Limit: 1}, func() {})
 		}
-		if result, err := contend("job:a"); err != nil || result.Code != registry.OK {
+		if result, err := contend("job:a"); err != nil || result.Code != core.OK {
 			c.t.Fatal(result.Code, err)
 		}
 		for _, r := range c.nodes {
@@ -154,7 +155,7 @@ func TestWaiterLearnsOfItsTurnWhileDisksAreFull(t *testing.T) {
 		if _, err := contend("job:b"); !errors.Is(err, api.ErrDiskFull) {
 			c.t.Errorf("a new contender: %v", err)
 		}
-		if result, err := contend("job:a"); err != nil || result.Code != registry.Duplicate {
+		if result, err := contend("job:a"); err != nil || result.Code != core.Duplicate {
 			c.t.Errorf("a repeated registration: %v, %v", result.Code, err)
 		}
 	})

@@ -11,7 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/job"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // BenchmarkDeclareJobs declares as many scheduled jobs as a namespace can have at a real node, with the
@@ -24,7 +24,7 @@ func BenchmarkDeclareJobs(b *testing.B) {
 	zones := []string{"UTC", "Europe/Berlin", "America/New_York", "Asia/Kolkata", "Australia/Sydney", "America/Santiago", "Africa/Cairo"}
 	n, stop := startLoneNode(b, newPostbox(nil, "webhook"), true)
 	defer stop()
-	for n.store.Rules() < registry.LatestRules {
+	for n.store.Rules() < core.LatestRules {
 		time.Sleep(10 * time.Millisecond)
 	}
 	for round := 0; b.Loop(); round++ {

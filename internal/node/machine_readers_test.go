@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // grantMachine grants the leases of an agent with the service web, which nobody renews.
@@ -21,7 +22,7 @@ func (c *cluster) grantMachine(node, address string, ttl time.Duration) (web *re
 	spec := (&catalog.Service{Service: "web", Port: 80}).LeaseSpec(address)
 	spec.Parent = registry.Parent{ID: id, Epoch: c.registerInstance(id, catalog.AgentService, ttl).Epoch}
 	granted, err := c.awaitLeader().Do(c.t.Context(), &registry.Grant{NS: wire.DefaultNS, ID: "web@" + node, Spec: spec}, func() {})
-	if err != nil || granted.Code != registry.OK {
+	if err != nil || granted.Code != core.OK {
 		c.t.Fatalf("grant of web@%s: %v, %v", node, granted.Code, err)
 	}
 	return granted.Lease

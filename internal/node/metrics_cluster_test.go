@@ -12,7 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // samples maps the series of a scrape, without the prefix rollcall_, to their values.
@@ -78,7 +78,7 @@ func TestMetricsDescribeASingleNode(t *testing.T) {
 			fmt.Sprintf(`cluster_info{cluster_id=%q,node="n1"}`, r.dir.Identity().ClusterID):    1,
 			fmt.Sprintf(`build_info{go_version=%q,version=%q}`, runtime.Version(), `"1.2\xff"`): 1,
 
-			"rules_level": registry.LatestRules, "rules_level_supported": registry.LatestRules, "foreign_nodes": 0,
+			"rules_level": core.LatestRules, "rules_level_supported": core.LatestRules, "foreign_nodes": 0,
 		})
 	})
 }

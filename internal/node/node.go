@@ -103,7 +103,7 @@ type options struct {
 	advertisedIP string // the address of Advertise, if OpenWhenResolved has looked it up
 
 	// Only tests set these.
-	minRules        uint32                                // replaces registry.MinServingRules, so that there is a lower level to hold
+	minRules        uint32                                // replaces core.MinServingRules, so that there is a lower level to hold
 	calm            int                                   // factor for the periods of a node's background work, so that hours of virtual time take less work; 1
 	beforeTick      func()                                // called before each tick of the expiry loop, which it may block
 	freeSpace       func() (free, size uint64, err error) // replaces what the file system says of the disk

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/gossip"
@@ -30,6 +31,7 @@ import (
 	"github.com/rollcall/rollcall/internal/telemetry"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -42,7 +44,7 @@ func open(cfg config.Config, opts options) (_ *Node, err error) {
 		return nil, err
 	}
 	opts.calm = cmp.Or(opts.calm, 1)
-	opts.minRules = cmp.Or(opts.minRules, registry.MinServingRules)
+	opts.minRules = cmp.Or(opts.minRules, core.MinServingRules)
 	if opts.beforeTick == nil {
 		opts.beforeTick = func() {}
 	}
@@ -122,7 +124,7 @@ func (n *Node) openPeerPort() (err error) {
 		Mode:     n.credentials.Mode,
 		Identity: func() peer.Identity { return peer.Identity(n.dir.Identity()) },
 		Rules: func() peer.Rules {
-			return peer.Rules{Knows: registry.LatestRules, Follows: n.dir.Rules(), Holds: n.cfg.HoldRules, FixedLease: true}
+			return peer.Rules{Knows: core.LatestRules, Follows: n.dir.Rules(), Holds: n.cfg.HoldRules, FixedLease: true}
 		},
 		MinRules: n.opts.minRules,
 		Failing:  &n.failing,

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/record"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -115,7 +116,7 @@ func (n *Node) siftEvents(sv *registry.Sieve, after uint64, limit int) (events [
 }
 
 // Record returns a message's body, or the reason of its last nack.
-func (n *Node) Record(kind registry.Kind, key []byte) ([]byte, bool, error) {
+func (n *Node) Record(kind record.Kind, key []byte) ([]byte, bool, error) {
 	return n.store.Record(kind, key)
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/internal/lib/groupcommit"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // quorumTimeout is how long a request waits for a quorum. So a node without one refuses
@@ -66,8 +67,8 @@ func (n *Node) Beat(ctx context.Context, ns, id string, epoch, seq uint64) (regi
 
 // awaitExplanation waits, after a refusal, until this replica has applied the entry that
 // explains it, so that the client can read the reason here.
-func (n *Node) awaitExplanation(ctx context.Context, began time.Time, code registry.Code, commit collector.Commit) error {
-	if code == registry.OK || code == registry.Duplicate {
+func (n *Node) awaitExplanation(ctx context.Context, began time.Time, code core.Code, commit collector.Commit) error {
+	if code == core.OK || code == core.Duplicate {
 		return nil
 	}
 	ctx, cancel := context.WithDeadline(ctx, began.Add(quorumTimeout))
@@ -195,7 +196,7 @@ func (l *laterBeat) BeatDone(token uint64, r registry.BeatResult, at collector.C
 	if l.observer != nil {
 		l.observer.BeatWaited(token, timeWaited(l.began, l.wait, at))
 	}
-	if err != nil || r.Code == registry.OK || r.Code == registry.Duplicate {
+	if err != nil || r.Code == core.OK || r.Code == core.Duplicate {
 		l.to.BeatDone(token, r, at.Revision, toAPIError(err))
 		return
 	}

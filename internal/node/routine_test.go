@@ -10,7 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // shape is how many nodes of each kind a cluster has. They are numbered in this order.
@@ -88,7 +88,7 @@ func (o *routine) start(name string) {
 		cfg.BootstrapExpect = o.voters
 	}
 	if slices.Contains(o.outdated, name) {
-		cfg.Network = olderNetwork{o.peers.Host(testHost(i)), registry.LatestRules - 1}
+		cfg.Network = olderNetwork{o.peers.Host(testHost(i)), core.LatestRules - 1}
 		cfg.HoldRules = true // as a leader, it would count itself as upgraded
 	}
 	o.startNodeAt(name, testHost(i), cfg)
@@ -140,7 +140,7 @@ func (o *routine) draw() {
 		testenv.Eventually(o.t, time.Minute, "the votes to return to "+voters, func() bool { return o.voterNames() == voters })
 	}
 	if len(o.outdated) == 0 {
-		testenv.Eventually(o.t, time.Minute, "the latest rules level", func() bool { return o.awaitLeader().store.Rules() == registry.LatestRules })
+		testenv.Eventually(o.t, time.Minute, "the latest rules level", func() bool { return o.awaitLeader().store.Rules() == core.LatestRules })
 	}
 	sleep(shortestTTL)
 	o.checkHolders()

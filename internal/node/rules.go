@@ -12,14 +12,14 @@ import (
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/internal/node/leader"
 	"github.com/rollcall/rollcall/internal/peer"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
-// A node serves clients only from registry.MinServingRules on. A leader of this version raises
+// A node serves clients only from core.MinServingRules on. A leader of this version raises
 // older data with its first entry, so the level stays lower only while an earlier version leads.
 
 var errBelowMinRules = fmt.Errorf("the cluster is below rules level %d, so this node serves no clients: run rollcall cluster raise-rules",
-	registry.MinServingRules)
+	core.MinServingRules)
 
 var errOldVoters = errors.New("other voters run a version that is too old for a rolling upgrade: " +
 	"stop all nodes and start them with this version, or start the old version on this node again")
@@ -97,5 +97,5 @@ func (n *Node) raiseRules(ctx context.Context) (uint32, error) {
 // limitsRules reports whether a server runs an earlier version that knows no level above the cluster's.
 func (n *Node) limitsRules(server string) bool {
 	known, said := n.port.KnownRules(server)
-	return said && known < registry.LatestRules && known <= n.store.Rules()
+	return said && known < core.LatestRules && known <= n.store.Rules()
 }

@@ -10,12 +10,12 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/node/config"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func TestOneNodeHoldsTheRulesLevelUntilItIsRaised(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		const latest = registry.LatestRules
+		const latest = core.LatestRules
 		c.allowPreviousRules()
 		start := func(i, level int, hold bool) {
 			if r := c.nodes[testNodeID(i)]; r != nil {
@@ -67,7 +67,7 @@ func TestOneNodeHoldsTheRulesLevelUntilItIsRaised(t *testing.T) {
 // A leader whose state.db lacks the first entries must not take its cluster for a new one.
 func TestAHoldOutlastsAReplayOfTheWholeLog(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		const latest = registry.LatestRules
+		const latest = core.LatestRules
 		c.allowPreviousRules()
 		start := func(level int) {
 			for i := 1; i <= 3; i++ {
@@ -101,7 +101,7 @@ func TestNewClusterIgnoresAHold(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		c.allowPreviousRules()
 		r := c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1, HoldRules: true})
-		if c.awaitReady(); r.store.Rules() != registry.LatestRules {
+		if c.awaitReady(); r.store.Rules() != core.LatestRules {
 			c.t.Errorf("level %d", r.store.Rules())
 		}
 	})

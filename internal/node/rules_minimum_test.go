@@ -7,10 +7,10 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/node/config"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
-const belowMinRules = registry.MinServingRules - 1
+const belowMinRules = core.MinServingRules - 1
 
 // startBelowMinRules starts three voters that stand for a release which knows only belowMinRules.
 // They hold the level, and have the lease "old".
@@ -32,7 +32,7 @@ func TestOlderDataIsRaisedDespiteAHoldAndAnAbsentMember(t *testing.T) {
 		c.startBelowMinRules()
 		c.stopTogether(c.leaderFirst()...)
 
-		c.minRules = registry.MinServingRules
+		c.minRules = core.MinServingRules
 		alone := c.startNodeAt("n1", testHost(1), config.Config{HoldRules: true})
 		sleep(time.Minute)
 		c.mustRequest(alone, "GET", "/v1/leases/old", nil, 503)
@@ -40,8 +40,8 @@ func TestOlderDataIsRaisedDespiteAHoldAndAnAbsentMember(t *testing.T) {
 		c.startNodeAt("n2", testHost(2), config.Config{HoldRules: true})
 		c.awaitReady()
 		for _, r := range c.nodes {
-			if got := r.store.Rules(); got != registry.MinServingRules {
-				c.t.Errorf("%s is ready at level %d, want %d", r.name, got, registry.MinServingRules)
+			if got := r.store.Rules(); got != core.MinServingRules {
+				c.t.Errorf("%s is ready at level %d, want %d", r.name, got, core.MinServingRules)
 			}
 			c.mustRequest(r, "GET", "/v1/leases/old", nil, 200)
 		}
@@ -60,7 +60,7 @@ func TestNodeServesNobodyUntilAHeldLevelIsRaised(t *testing.T) {
 		held := c.grantLease(leader, "held", time.Hour)
 
 		c.stopTogether(replaced)
-		c.minRules = registry.MinServingRules
+		c.minRules = core.MinServingRules
 		logger, logged := c.logToFile()
 		upgraded := c.startNodeAt(replaced.name, replaced.host, config.Config{HoldRules: true, Logger: logger})
 		sleep(30 * time.Second)
@@ -94,7 +94,7 @@ func TestNodeLeavesAClusterOfATooOldVersionAlone(t *testing.T) {
 		leader, replaced := c.awaitLeader(), c.anyFollower()
 
 		c.stopTogether(replaced)
-		c.minRules = registry.MinServingRules
+		c.minRules = core.MinServingRules
 		logger, logged := c.logToFile()
 		upgraded := c.startNodeAt(replaced.name, replaced.host, config.Config{Logger: logger})
 		sleep(30 * time.Second)

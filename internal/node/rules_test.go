@@ -15,7 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // olderNetwork makes a node look like an older version: its hellos announce a lower rules level.
@@ -51,12 +51,12 @@ type olderConn struct {
 
 func (o olderConn) Write(b []byte) (int, error) {
 	const field = `"knows_rules":%d`
-	return o.Conn.Write(bytes.Replace(b, fmt.Appendf(nil, field, registry.LatestRules), fmt.Appendf(nil, field, o.level), 1))
+	return o.Conn.Write(bytes.Replace(b, fmt.Appendf(nil, field, core.LatestRules), fmt.Appendf(nil, field, o.level), 1))
 }
 
 // allowPreviousRules lets the nodes that start from now on serve one level below the latest,
 // as the nodes of a release with new rules do during an upgrade.
-func (c *cluster) allowPreviousRules() { c.minRules = registry.LatestRules - 1 }
+func (c *cluster) allowPreviousRules() { c.minRules = core.LatestRules - 1 }
 
 // logToFile returns a logger, and a function that returns what it has written.
 func (c *cluster) logToFile() (logger *slog.Logger, written func() string) {
@@ -73,7 +73,7 @@ func (c *cluster) logToFile() (logger *slog.Logger, written func() string) {
 
 func TestRulesLevelRisesAsFarAsEveryServerAllows(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		const latest, edge = registry.LatestRules, 3
+		const latest, edge = core.LatestRules, 3
 		c.allowPreviousRules()
 		logger, logged := c.logToFile()
 		stop := func(i int) {

@@ -6,7 +6,7 @@ import (
 )
 
 // Rules says which rules levels of the replicated state a node's program knows
-// (registry.LatestRules), and which one its replica follows. A node of the first
+// (core.LatestRules), and which one its replica follows. A node of the first
 // release sends neither, which means level 0.
 type Rules struct {
 	Knows   uint32 `json:"knows_rules,omitempty"`

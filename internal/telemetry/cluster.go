@@ -5,7 +5,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/rollcall/rollcall/registry"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 var (
@@ -64,7 +65,7 @@ func (read Cluster) Collect(ch chan<- prometheus.Metric) {
 	ch <- gauge(foreignNodes, s.ForeignNodes)
 	ch <- gauge(commitAge, s.CommitAge.Seconds())
 	ch <- gauge(rulesLevel, s.Rules)
-	ch <- gauge(rulesSupported, uint32(registry.LatestRules))
+	ch <- gauge(rulesSupported, uint32(core.LatestRules))
 }
 
 func oneIf(b bool) int {

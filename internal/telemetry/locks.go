@@ -9,10 +9,12 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const (
@@ -33,7 +35,7 @@ var (
 )
 
 type lockSeries struct {
-	name         registry.Identity
+	name         core.Identity
 	acquisitions uint64
 	since, seen  time.Time // when the lock was first and last known to be in use
 }
@@ -47,7 +49,7 @@ type Locks struct {
 	wake  chan struct{}
 
 	mu          sync.Mutex // guards the fields below and the series; taken after the replica's lock
-	listed      map[registry.Identity]*lockSeries
+	listed      map[core.Identity]*lockSeries
 	inNamespace map[string]int // number of listed locks
 	queued      bool           // older locks may be waiting for a place, so only refresh lists locks
 }
@@ -56,12 +58,12 @@ type Locks struct {
 func NewLocks(view View, limit int) *Locks {
 	return &Locks{
 		view: view, limit: limit, wake: make(chan struct{}, 1), queued: true,
-		listed: make(map[registry.Identity]*lockSeries), inNamespace: make(map[string]int),
+		listed: make(map[core.Identity]*lockSeries), inNamespace: make(map[string]int),
 	}
 }
 
 // Observe takes the acquisitions of an applied entry, like Services.Observe.
-func (l *Locks) Observe(acquired []registry.Identity, recent bool) {
+func (l *Locks) Observe(acquired []core.Identity, recent bool) {
 	if len(acquired) == 0 {
 		return
 	}
@@ -82,15 +84,15 @@ func (l *Locks) hasPlace(ns string) bool {
 	return l.inNamespace[ns] < placesPerFree*(l.limit-len(l.listed))
 }
 
-func (l *Locks) add(name registry.Identity) {
+func (l *Locks) add(name core.Identity) {
 	if l.hasPlace(name.NS) && l.listed[name] == nil {
-		name = registry.Identity{NS: strings.Clone(name.NS), ID: strings.Clone(name.ID)}
+		name = core.Identity{NS: strings.Clone(name.NS), ID: strings.Clone(name.ID)}
 		l.listed[name] = &lockSeries{name: name, since: time.Now(), seen: time.Now()}
 		l.inNamespace[name.NS]++
 	}
 }
 
-func (l *Locks) remove(name registry.Identity) {
+func (l *Locks) remove(name core.Identity) {
 	delete(l.listed, name)
 	if l.inNamespace[name.NS]--; l.inNamespace[name.NS] == 0 {
 		delete(l.inNamespace, name.NS)
@@ -133,7 +135,7 @@ func (l *Locks) refresh() {
 
 // retire removes the locks that have been free for long, and the brief ones of full namespaces.
 func (l *Locks) retire(r *registry.Replica) {
-	var retired []registry.Identity
+	var retired []core.Identity
 	now := time.Now()
 	for name, one := range l.listed {
 		switch usage, free := r.LockUsage(name, 0), now.Sub(one.seen); {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func (n *testNode) contend(ns, id string, limit uint32) (release func()) {
@@ -25,7 +26,7 @@ func TestLockKeepsItsCountBetweenTurns(t *testing.T) {
 		want(t, n.locks, "lock_held_by", "web-2 job:eu ns 1")
 		second()
 		n.locks.Reload()
-		n.locks.Observe([]registry.Identity{{NS: "ns", ID: "job:eu"}}, false)
+		n.locks.Observe([]core.Identity{{NS: "ns", ID: "job:eu"}}, false)
 		n.idle(24 * time.Hour)
 		want(t, n.locks, "lock_held_by")
 		want(t, n.locks, "lock_holders", "job:eu ns 0")

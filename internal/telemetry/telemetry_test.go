@@ -11,10 +11,12 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // testNode applies entries to a replica and reports them, as a node does.
@@ -33,7 +35,7 @@ func newTestNode(limit int) *testNode {
 	}
 	n.services = NewServices(n.View, n.incidents, limit)
 	n.locks = NewLocks(n.View, limit)
-	n.Apply(&registry.SetRules{Level: registry.LatestRules, FirstRevision: 1}, &registry.Serve{Term: 1, ClusterID: "c"})
+	n.Apply(&registry.SetRules{Level: core.LatestRules, FirstRevision: 1}, &registry.Serve{Term: 1, ClusterID: "c"})
 	n.services.refresh()
 	n.locks.refresh()
 	return n

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 var (
@@ -116,7 +117,7 @@ func (t Trouble) judge(one troubledThing) (state, severity string) {
 	case one.kind == thing.Lock && (state == thing.Recovering || state == thing.Flapping): // its incident counts the waiters as healthy
 		var usage registry.LockUsage
 		t.View(func(r *registry.Replica, _ time.Duration) {
-			usage = r.LockUsage(registry.Identity{NS: one.ns, ID: one.in.Subject.Name}, 0)
+			usage = r.LockUsage(core.Identity{NS: one.ns, ID: one.in.Subject.Name}, 0)
 		})
 		if usage.Holders == 0 && usage.Blocked > 0 {
 			state = thing.Blocked

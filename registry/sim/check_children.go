@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // parentOf returns the parent of a lease, which may have ended, or nil.
@@ -30,31 +31,31 @@ func (g *oracle) inherit(c *registry.Grant) (registry.Spec, time.Duration) {
 }
 
 // checkTies checks that a grant was refused for its parent or its owner exactly if it had to be.
-func (g *oracle) checkTies(c *registry.Grant, code registry.Code) {
+func (g *oracle) checkTies(c *registry.Grant, code core.Code) {
 	switch code {
-	case registry.OK, registry.NoParent, registry.BadParent, registry.OverOwnerLimit:
+	case core.OK, core.NoParent, core.BadParent, core.OverOwnerLimit:
 		if want := g.judgeTies(c); code != want {
 			g.w.fail("children: the grant %+v has code %d, want %d", *c, code, want)
 		}
 	}
 }
 
-func (g *oracle) judgeTies(c *registry.Grant) registry.Code {
+func (g *oracle) judgeTies(c *registry.Grant) core.Code {
 	switch parent := g.leaseOf(c.Spec.Parent.Epoch); {
 	case parent == nil:
 	case !parent.live:
-		return registry.NoParent
+		return core.NoParent
 	case g.parentOf(parent) != nil || parent.id == c.ID:
-		return registry.BadParent
+		return core.BadParent
 	}
 	spec, _ := g.inherit(c)
 	if old := g.holderOf(c.ID); c.OwnerLimit == 0 || spec.Owner == "" || old != nil && old.spec.Owner == spec.Owner {
-		return registry.OK
+		return core.OK
 	}
 	if len(g.selectLive(func(l *lease) bool { return l.spec.Owner == spec.Owner })) >= int(c.OwnerLimit) {
-		return registry.OverOwnerLimit
+		return core.OverOwnerLimit
 	}
-	return registry.OK
+	return core.OK
 }
 
 // selectLive returns the epochs of the live leases that match, in rising order.
@@ -70,7 +71,7 @@ func (g *oracle) selectLive(match func(*lease) bool) (epochs []uint64) {
 
 // checkBatch checks each grant of a batch as if it had come alone.
 func (g *oracle) checkBatch(e *entry, c *registry.GrantBatch, res *registry.Result, events []registry.Event) {
-	if res.Code == registry.RulesTooOld && g.rules < registry.PresenceRules {
+	if res.Code == core.RulesTooOld && g.rules < core.PresenceRules {
 		return
 	}
 	if len(res.Beats) != len(c.Grants) {
@@ -79,7 +80,7 @@ func (g *oracle) checkBatch(e *entry, c *registry.GrantBatch, res *registry.Resu
 	}
 	for i, outcome := range res.Beats {
 		one, made := registry.Result{Code: outcome.Code, Lease: &registry.Lease{Epoch: outcome.Current}}, 0
-		if outcome.Code == registry.OK && len(events) > 0 {
+		if outcome.Code == core.OK && len(events) > 0 {
 			one.Created, made = events[0].Type == registry.EventRegistered, 1
 		}
 		g.checkGrant(e, &c.Grants[i], &one, events[:made])

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // deliveryOracle knows the messages to owners and rooms, and which mailboxes must or may have a copy.
@@ -43,19 +44,19 @@ func (o *deliveryOracle) followCommand(c registry.Command, res *registry.Result)
 			o.waiting = slices.DeleteFunc(o.waiting, func(d *delivery) bool { return d.Owner == c.Owner })
 		}
 	case *registry.LimitOwnerMail:
-		o.limited = res.Code == registry.OK
+		o.limited = res.Code == core.OK
 	case *registry.Ack:
 		o.checkAck(c, res.Mail != nil && res.Mail.Acked > 0)
 	}
 }
 
 func (o *deliveryOracle) checkDeliver(c *registry.Deliver, res *registry.Result) {
-	if o.w.oracle.rules < registry.PresenceRules || o.isExcused(c, res.Code) {
+	if o.w.oracle.rules < core.PresenceRules || o.isExcused(c, res.Code) {
 		return
 	}
-	d, want := o.sent[c.Message], registry.Duplicate
+	d, want := o.sent[c.Message], core.Duplicate
 	if d == nil {
-		d, want = o.add(c), registry.OK
+		d, want = o.add(c), core.OK
 	}
 	if res.Code != want || res.Fanout == nil || *res.Fanout != (registry.Fanout{Recipients: d.recipients}) {
 		o.w.fail("promise 8: message %s has code %d and %+v, want %d and %d recipients", c.Body.Data, res.Code, res.Fanout, want, d.recipients)
@@ -89,7 +90,7 @@ func (o *deliveryOracle) receives(l *lease, c *registry.Deliver) bool {
 			return false
 		}
 		member := &g.leases[i-1]
-		if c.Sender == limitedSender && g.rules >= registry.RoomRules && member.spec.Owner == "" { // a ticket reaches only the room
+		if c.Sender == limitedSender && g.rules >= core.RoomRules && member.spec.Owner == "" { // a ticket reaches only the room
 			return false
 		}
 		if member.spec.Owner != "" && g.deviceOwner(member) == "" {

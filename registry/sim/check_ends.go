@@ -2,7 +2,7 @@ package sim
 
 import "github.com/rollcall/rollcall/registry"
 
-// endShareRules is the rules level from which visits give way before deaths.
+// EndShareRules is the rules level from which visits give way before deaths.
 const endShareRules = 4
 
 // mayForget reports whether the end record of an epoch may be gone, because the seed keeps few.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // followEntry checks the effects of an entry's commands and applies them to the
@@ -101,7 +102,7 @@ func (g *oracle) followCommand(n *node, e *entry, c registry.Command, res *regis
 	case *registry.Grant:
 		g.checkGrant(e, c, res, events)
 	case *registry.Contend:
-		if g.checkGrant(e, &c.Grant, res, events); res.Code == registry.OK && g.w.failure == nil {
+		if g.checkGrant(e, &c.Grant, res, events); res.Code == core.OK && g.w.failure == nil {
 			g.leaseOf(res.Lease.Epoch).limit = c.Limit
 		}
 	case *registry.Leave:
@@ -167,25 +168,25 @@ func (g *oracle) checkEvent(ev *registry.Event) {
 func (g *oracle) checkBeat(e *entry, epoch, seq uint64, b *registry.BeatResult) {
 	l := g.leaseOf(epoch)
 	if l == nil || !l.live {
-		if b.Code == registry.OK || b.Code == registry.Duplicate || b.Code == registry.StaleSequence {
+		if b.Code == core.OK || b.Code == core.Duplicate || b.Code == core.StaleSequence {
 			g.w.fail("promise 5: a heartbeat of epoch %d, which has ended, was answered with code %d", epoch, b.Code)
 		}
 		return
 	}
 	g.w.mail.oracle.checkPendingCount(l, int(b.Pending))
-	want := registry.OK
+	want := core.OK
 	switch {
 	case seq == l.seq:
-		want = registry.Duplicate
+		want = core.Duplicate
 	case seq < l.seq:
-		want = registry.StaleSequence
+		want = core.StaleSequence
 	}
 	switch {
 	case b.Code != want:
 		g.w.fail("promise 6: seq %d after %d of epoch %d was answered with code %d, want %d", seq, l.seq, epoch, b.Code, want)
 	case seq > l.asked:
 		g.w.fail("promise 2: epoch %d was renewed with seq %d, but the highest that a client sent is %d", epoch, seq, l.asked)
-	case want == registry.OK:
+	case want == core.OK:
 		g.w.report.Renewals++
 		l.seq, l.proposed, l.committed, l.heard = seq, e.proposed, e.committed, g.wall
 		l.renewals++
@@ -202,11 +203,11 @@ func (g *oracle) checkGrant(e *entry, c *registry.Grant, res *registry.Result, e
 	g.checkTies(c, res.Code)
 	g.checkLeaseQuota(1-min(holder, 1), res.Code)
 	switch {
-	case res.Code == registry.Duplicate && (holder == 0 || g.leases[holder-1].epoch != res.Lease.Epoch || g.keys[c.Key] != res.Lease.Epoch):
+	case res.Code == core.Duplicate && (holder == 0 || g.leases[holder-1].epoch != res.Lease.Epoch || g.keys[c.Key] != res.Lease.Epoch):
 		g.w.fail("promise 2: the grant of key %q was repeated with epoch %d, it was %d", c.Key, res.Lease.Epoch, g.keys[c.Key])
-	case res.Code == registry.Taken && holder == 0:
+	case res.Code == core.Taken && holder == 0:
 		g.w.fail("promise 5: a grant of %s was refused as taken, but the id has no holder", c.ID)
-	case res.Code != registry.OK:
+	case res.Code != core.OK:
 		return
 	case len(events) != 1 || res.Lease.Epoch <= g.epoch:
 		g.w.fail("promise 5: epoch %d was granted after %d", res.Lease.Epoch, g.epoch)
@@ -249,9 +250,9 @@ func (g *oracle) followGrant(e *entry, c *registry.Grant, ev *registry.Event) {
 
 func (g *oracle) checkPatch(c *registry.Patch, res *registry.Result, events []registry.Event) {
 	switch l := g.leaseOf(c.Epoch); {
-	case (res.Code == registry.OK) != (l != nil && l.live):
+	case (res.Code == core.OK) != (l != nil && l.live):
 		g.w.fail("promise 5: a patch of epoch %d has code %d", c.Epoch, res.Code)
-	case res.Code == registry.OK && c.Merge != nil:
+	case res.Code == core.OK && c.Merge != nil:
 		g.checkMerge(l, c.Merge, events)
 	}
 }
@@ -315,10 +316,10 @@ func (g *oracle) checkCertificateKept(n *node, epoch uint64) {
 
 // noteServe records which node serves in a term.
 func (g *oracle) noteServe(e *entry, c *registry.Serve, res *registry.Result) {
-	if (res.Code == registry.OK) != (c.Term == e.term) {
+	if (res.Code == core.OK) != (c.Term == e.term) {
 		g.w.fail("rule 3: a Serve of term %d in term %d has code %d", c.Term, e.term, res.Code)
 	}
-	if res.Code != registry.OK {
+	if res.Code != core.OK {
 		return
 	}
 	for uint64(len(g.served)) <= e.term {

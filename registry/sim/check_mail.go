@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // mailOracle knows all messages that were ever sent, in committed order, and their
@@ -104,7 +105,7 @@ func (g *mailOracle) diesAtExpiry(b *mailbox, l *mailMessage) bool {
 }
 
 // isReliable reports whether mail follows the rules for programs. The mail clients are no people.
-func (g *mailOracle) isReliable() bool { return g.w.oracle.rules >= registry.ReliableMailRules }
+func (g *mailOracle) isReliable() bool { return g.w.oracle.rules >= core.ReliableMailRules }
 
 // unblock is called for a message that is about to end or die.
 func (b *mailbox) unblock(l *mailMessage) {
@@ -132,7 +133,7 @@ func (b *mailbox) findMessage(id registry.MessageID) *mailMessage {
 
 // mailAnswer is the right answer to a command.
 type mailAnswer struct {
-	code     registry.Code
+	code     core.Code
 	revision uint64
 	did      registry.MailResult
 }
@@ -143,12 +144,12 @@ func (g *mailOracle) nextRevision(b *mailbox) uint64 {
 	return b.changed
 }
 
-func (g *mailOracle) makeAnswer(code registry.Code, revision uint64, b *mailbox, did registry.MailResult) mailAnswer {
+func (g *mailOracle) makeAnswer(code core.Code, revision uint64, b *mailbox, did registry.MailResult) mailAnswer {
 	did.Pending = b.countPending()
 	return mailAnswer{code, revision, did}
 }
 
-func (g *mailOracle) refuse(code registry.Code) mailAnswer {
+func (g *mailOracle) refuse(code core.Code) mailAnswer {
 	return mailAnswer{code: code, revision: g.w.oracle.revision}
 }
 
@@ -166,18 +167,18 @@ func (l *mailMessage) message() registry.Message {
 }
 
 func (g *mailOracle) applySend(e *entry, c *registry.Send) mailAnswer {
-	if c.Sender != "" && g.w.oracle.rules < registry.SenderRules || c.Strict && g.w.oracle.rules < registry.StrictRules {
-		return g.refuse(registry.RulesTooOld)
+	if c.Sender != "" && g.w.oracle.rules < core.SenderRules || c.Strict && g.w.oracle.rules < core.StrictRules {
+		return g.refuse(core.RulesTooOld)
 	}
 	b := g.mailboxOf(c.ID)
 	if l := b.findMessage(c.Message); l != nil {
-		return g.makeAnswer(registry.Duplicate, g.w.oracle.revision, b, registry.MailResult{Message: l.message()})
+		return g.makeAnswer(core.Duplicate, g.w.oracle.revision, b, registry.MailResult{Message: l.message()})
 	}
 	if b.isFull() {
-		return g.refuse(registry.MailboxFull)
+		return g.refuse(core.MailboxFull)
 	}
 	if g.overMailQuota(len(c.Body.Data)) {
-		return g.refuse(registry.OverQuota)
+		return g.refuse(core.OverQuota)
 	}
 	revision := g.nextRevision(b)
 	if !b.open {
@@ -190,7 +191,7 @@ func (g *mailOracle) applySend(e *entry, c *registry.Send) mailAnswer {
 		g.w.fail("promise 2: %q was sent once and is in the mailbox twice", l.text)
 	}
 	g.texts[l.text] = l.id
-	return g.makeAnswer(registry.OK, revision, b, registry.MailResult{Message: l.message()})
+	return g.makeAnswer(core.OK, revision, b, registry.MailResult{Message: l.message()})
 }
 
 // knowsAny says whether the mailbox remembers one of these messages. It is true if
@@ -211,10 +212,10 @@ func (g *mailOracle) applyAck(e *entry, c *registry.Ack) mailAnswer {
 		last = b.last
 	}
 	if c.UpTo > last {
-		return g.refuse(registry.BeyondEnd)
+		return g.refuse(core.BeyondEnd)
 	}
 	if !b.knowsAny(c.Messages) {
-		return g.refuse(registry.NoMessage)
+		return g.refuse(core.NoMessage)
 	}
 	revision, did := g.w.oracle.revision, registry.MailResult{}
 	for _, l := range b.inState(registry.MessagePending) {
@@ -226,13 +227,13 @@ func (g *mailOracle) applyAck(e *entry, c *registry.Ack) mailAnswer {
 		}
 		g.endMessage(e, b, l, registry.MessageAcked)
 	}
-	return g.makeAnswer(registry.OK, revision, b, did)
+	return g.makeAnswer(core.OK, revision, b, did)
 }
 
 func (g *mailOracle) applyNack(e *entry, c *registry.Nack) mailAnswer {
 	b := g.mailboxOf(c.ID)
 	if !b.knowsAny(c.Messages) {
-		return g.refuse(registry.NoMessage)
+		return g.refuse(core.NoMessage)
 	}
 	revision, did := g.w.oracle.revision, registry.MailResult{}
 	for _, l := range b.inState(registry.MessagePending) {
@@ -255,7 +256,7 @@ func (g *mailOracle) applyNack(e *entry, c *registry.Nack) mailAnswer {
 		}
 	}
 	g.trimDead(e, b)
-	return g.makeAnswer(registry.OK, revision, b, did)
+	return g.makeAnswer(core.OK, revision, b, did)
 }
 
 // trimDead expires the oldest dead letters beyond the limit, except for retained ones.
@@ -279,16 +280,16 @@ func (g *mailOracle) applyRequeue(e *entry, c *registry.Requeue) mailAnswer {
 	b := g.mailboxOf(c.ID)
 	l := b.findMessage(c.Message)
 	if l == nil || l.state != registry.MessageDead {
-		return g.refuse(registry.NoMessage)
+		return g.refuse(core.NoMessage)
 	}
 	if !l.retained && b.isFull() {
-		return g.refuse(registry.MailboxFull)
+		return g.refuse(core.MailboxFull)
 	}
 	revision := g.nextRevision(b)
 	again := &mailMessage{id: l.id, ttl: l.ttl, text: l.text, sender: l.sender, added: l.added, strict: l.strict, retained: l.retained}
 	l.state, l.kept = 0, false
 	g.appendMessage(e, b, again)
-	return g.makeAnswer(registry.OK, revision, b, registry.MailResult{Message: again.message()})
+	return g.makeAnswer(core.OK, revision, b, registry.MailResult{Message: again.message()})
 }
 
 // beginEntry advances cluster time by that of an entry. The first entry of a term does
@@ -339,7 +340,7 @@ func (g *mailOracle) followCommand(e *entry, c registry.Command, res *registry.R
 
 // isFenced says whether a command's epoch does not hold the id. Such a command must
 // change nothing.
-func (g *mailOracle) isFenced(id string, epoch uint64, code registry.Code) bool {
+func (g *mailOracle) isFenced(id string, epoch uint64, code core.Code) bool {
 	var live uint64
 	if l := g.w.oracle.holderOf(id); l != nil {
 		live = l.epoch
@@ -347,9 +348,9 @@ func (g *mailOracle) isFenced(id string, epoch uint64, code registry.Code) bool 
 	if epoch == 0 || epoch == live {
 		return false
 	}
-	want := code == registry.Ended || code == registry.NotFound
+	want := code == core.Ended || code == core.NotFound
 	if live != 0 {
-		want = code == registry.Superseded
+		want = code == core.Superseded
 	}
 	if !want {
 		g.w.fail("promise 5: a command with epoch %d of %s, whose living epoch is %d, was answered with code %d", epoch, id, live, code)

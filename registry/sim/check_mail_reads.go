@@ -4,11 +4,13 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // checkAnswer compares a mail client's answer with the committed state.
 func (g *mailOracle) checkAnswer(p *mailClient, req *request) {
-	if req.code != registry.OK && req.code != registry.Duplicate {
+	if req.code != core.OK && req.code != core.Duplicate {
 		return
 	}
 	switch c := p.pending.(type) {
@@ -101,10 +103,10 @@ func (g *mailOracle) checkRead(n *node, m *registry.Message, l *mailMessage, now
 
 // readBody returns the body of a message, from the replica or from the image.
 func (n *node) readBody(key registry.BodyKey) []byte {
-	if record, known := n.replica.Record(registry.KindBody, key[:]); known {
+	if record, known := n.replica.Record(record.KindBody, key[:]); known {
 		return record
 	}
-	return n.disk.records[string(append([]byte{byte(registry.KindBody)}, key[:]...))]
+	return n.disk.records[string(append([]byte{byte(record.KindBody)}, key[:]...))]
 }
 
 // checkUnread checks a message that the page could hold. If it is not there, there must

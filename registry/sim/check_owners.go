@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // ownerOracle knows who is online, and when the others were last seen.
@@ -70,12 +71,12 @@ func (o *ownerOracle) noteSeen(l *lease) int64 {
 
 // followForget checks that only an offline owner is forgotten, and reports whether this one was.
 func (o *ownerOracle) followForget(c *registry.ForgetOwner, res *registry.Result) bool {
-	if o.w.oracle.rules < registry.ForgetRules || res.Code == registry.Busy {
+	if o.w.oracle.rules < core.ForgetRules || res.Code == core.Busy {
 		return false
 	}
 
 	online := o.isOnline(c.Owner)
-	if online != (res.Code == registry.Taken) {
+	if online != (res.Code == core.Taken) {
 		o.w.fail("owners: forgetting %s has code %d, but online is %v", c.Owner, res.Code, online)
 	}
 	if !online {

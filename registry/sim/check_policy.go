@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // messageOverhead is what a message counts against the quota in addition to its body.
@@ -44,10 +45,10 @@ func (g *policyOracle) find(id string) *token {
 
 // followCommand checks the result of a command about tokens, ticket keys or quotas.
 func (g *policyOracle) followCommand(e *entry, c registry.Command, res *registry.Result) {
-	want, level := registry.RulesTooOld, uint32(registry.TokenRules)
+	want, level := core.RulesTooOld, uint32(core.TokenRules)
 	switch c.(type) {
 	case *registry.AddTicketKey, *registry.RevokeTicketKey:
-		level = registry.TicketRules
+		level = core.TicketRules
 	}
 	if g.w.oracle.rules >= level {
 		want = g.apply(e, c)
@@ -57,7 +58,7 @@ func (g *policyOracle) followCommand(e *entry, c registry.Command, res *registry
 	}
 }
 
-func (g *policyOracle) apply(e *entry, c registry.Command) registry.Code {
+func (g *policyOracle) apply(e *entry, c registry.Command) core.Code {
 	switch c := c.(type) {
 	case *registry.CreateToken:
 		return g.create(e, &c.Token)
@@ -68,7 +69,7 @@ func (g *policyOracle) apply(e *entry, c registry.Command) registry.Code {
 		if t := g.find(c.ID); t != nil {
 			return g.revoke(e, &t.lifespan)
 		}
-		return registry.NotFound
+		return core.NotFound
 	case *registry.AddTicketKey:
 		return g.addKey(e, g.key(c.Key.ID))
 	case *registry.RevokeTicketKey:
@@ -76,23 +77,23 @@ func (g *policyOracle) apply(e *entry, c registry.Command) registry.Code {
 	case *registry.SetQuotas:
 		g.quotas, g.quotasSet = c.Quotas, e.index
 	}
-	return registry.OK
+	return core.OK
 }
 
-func (g *policyOracle) create(e *entry, t *registry.Token) registry.Code {
+func (g *policyOracle) create(e *entry, t *registry.Token) core.Code {
 	switch old := g.find(t.ID); {
 	case old == nil:
 		g.tokens = append(g.tokens, token{*t, lifespan{created: e.index}})
-		return registry.OK
+		return core.OK
 	case old.Hash == t.Hash:
-		return registry.Duplicate
+		return core.Duplicate
 	}
-	return registry.Taken
+	return core.Taken
 }
 
 func (g *policyOracle) key(id string) *lifespan { return &g.keys[id[1]-'0'] }
 
-func (g *policyOracle) addKey(e *entry, k *lifespan) registry.Code {
+func (g *policyOracle) addKey(e *entry, k *lifespan) core.Code {
 	active := 0
 	for _, other := range g.keys {
 		if other.created != 0 && other.revoked == 0 {
@@ -101,41 +102,41 @@ func (g *policyOracle) addKey(e *entry, k *lifespan) registry.Code {
 	}
 	switch {
 	case k.revoked != 0:
-		return registry.Ended
+		return core.Ended
 	case k.created != 0:
-		return registry.Duplicate
+		return core.Duplicate
 	case active >= registry.MaxActiveTicketKeys:
-		return registry.TooManyTokens
+		return core.TooManyTokens
 	}
 	k.created = e.index
-	return registry.OK
+	return core.OK
 }
 
-func (g *policyOracle) revoke(e *entry, t *lifespan) registry.Code {
+func (g *policyOracle) revoke(e *entry, t *lifespan) core.Code {
 	switch {
 	case t.created == 0:
-		return registry.NotFound
+		return core.NotFound
 	case t.revoked != 0:
-		return registry.Duplicate
+		return core.Duplicate
 	}
 	g.w.report.Revoked++
 	t.revoked = e.index
-	return registry.OK
+	return core.OK
 }
 
 // revokeFirst revokes a first token, unless that would lock all admins out.
-func (g *policyOracle) revokeFirst(e *entry, revoked *uint64) registry.Code {
+func (g *policyOracle) revokeFirst(e *entry, revoked *uint64) core.Code {
 	isAdmin := func(t token) bool {
 		return t.Role == registry.AdminRole && t.Namespaces == nil && t.revoked == 0 && (t.ExpiresAt == 0 || t.ExpiresAt > g.w.oracle.wall)
 	}
 	switch {
 	case *revoked != 0:
-		return registry.Duplicate
+		return core.Duplicate
 	case !slices.ContainsFunc(g.tokens, isAdmin):
-		return registry.NoOtherAdmin
+		return core.NoOtherAdmin
 	}
 	*revoked = e.index
-	return registry.OK
+	return core.OK
 }
 
 // checkState checks that a state has the tokens, keys and quotas of an index. So nothing that was
@@ -179,9 +180,9 @@ func (g *mailOracle) overMailQuota(size int) bool {
 
 // checkLeaseQuota checks that a command that would add leases was refused exactly if they do not
 // fit. Blocked slots of locks count, too. The oracle learns of new ones only after the entry.
-func (g *oracle) checkLeaseQuota(added int, code registry.Code) {
-	quota, refused := int(g.policy.quotas.Leases), code == registry.OverQuota
-	if code != registry.OK && !refused {
+func (g *oracle) checkLeaseQuota(added int, code core.Code) {
+	quota, refused := int(g.policy.quotas.Leases), code == core.OverQuota
+	if code != core.OK && !refused {
 		return
 	}
 	used := g.live + len(g.blocked)
@@ -199,19 +200,19 @@ func (g *oracle) checkLeaseQuota(added int, code registry.Code) {
 // checkTxn checks that a transaction took effect as a whole if its conditions were true, and
 // otherwise not at all.
 func (g *oracle) checkTxn(e *entry, c *registry.Txn, res *registry.Result, events []registry.Event) {
-	want := registry.OK
+	want := core.OK
 	switch {
-	case g.rules < registry.TxnRules:
-		want = registry.RulesTooOld
+	case g.rules < core.TxnRules:
+		want = core.RulesTooOld
 	case slices.ContainsFunc(c.If, g.isFalse):
-		want = registry.Superseded
+		want = core.Superseded
 	case slices.ContainsFunc(c.Then, g.addsLease):
-		if g.checkLeaseQuota(1, res.Code); res.Code == registry.OverQuota { // capacity for one lease admits all
+		if g.checkLeaseQuota(1, res.Code); res.Code == core.OverQuota { // capacity for one lease admits all
 			want = res.Code
 		}
 	}
 	steps := c.Then
-	if want != registry.OK {
+	if want != core.OK {
 		steps = nil
 	}
 	if res.Code != want || len(events) != len(steps) {

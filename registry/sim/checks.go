@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // ns is the namespace of all leases and mailboxes.
@@ -189,10 +190,10 @@ func (g *oracle) noteDeadlines(n *node, e *entry, out *registry.Outcome) {
 	g.eachBeat(e, out, func(epoch, _ uint64, b *registry.BeatResult) {
 		switch l := g.leaseOf(epoch); {
 		case l == nil:
-		case b.Code == registry.OK:
+		case b.Code == core.OK:
 			g.noteReturn(n, l)
 			l.applied[n.id] = now
-		case b.Code == registry.Duplicate:
+		case b.Code == core.Duplicate:
 			if _, delay := n.replica.ExpiryStatus(n.monotonic()); delay >= 900*time.Millisecond {
 				l.retried[n.id], l.retryWait[n.id] = now, 2*delay
 			}
@@ -206,7 +207,7 @@ func (g *oracle) noteDeadlines(n *node, e *entry, out *registry.Outcome) {
 		}
 	}
 	for i, c := range e.content.Commands {
-		if s, ok := c.(*registry.Serve); ok && out.Results[i].Code == registry.OK && e.by == n.id && e.generation == n.generation {
+		if s, ok := c.(*registry.Serve); ok && out.Results[i].Code == core.OK && e.by == n.id && e.generation == n.generation {
 			n.served, n.serving = s.Term, now
 			n.returns = returns{interrupted: now}
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // behaviour is how a client behaves.
@@ -302,7 +303,7 @@ func (w *World) deliverAnswer(r uint32) {
 // newLeave returns a leave of the client's epoch. Every third epoch fails, once the rules allow it.
 func (c *client) newLeave() *registry.Leave {
 	leave := &registry.Leave{NS: ns, ID: c.id, Epoch: c.epoch}
-	if c.w.oracle.rules >= registry.FailureRules && c.epoch%3 == 0 {
+	if c.w.oracle.rules >= core.FailureRules && c.epoch%3 == 0 {
 		leave.Failed, leave.Reason = true, "crash of "+c.id
 	}
 	return leave
@@ -327,11 +328,11 @@ func (c *client) handleAnswer(req *request) {
 
 func (c *client) handleRenewed(req *request) {
 	switch req.code {
-	case registry.OK, registry.Duplicate:
+	case core.OK, core.Duplicate:
 		c.acked = c.seq
 		c.extendTurn(req.code)
 		c.startTimer(c.w.random.about(c.ttl / 3))
-	case registry.Superseded:
+	case core.Superseded:
 		c.forgetLease()
 		c.startTimer(c.w.random.between(c.ttl, 2*c.ttl))
 	default:
@@ -343,7 +344,7 @@ func (c *client) handleRenewed(req *request) {
 func (c *client) handleRegistered(req *request) {
 	r := &c.w.random
 	switch req.code {
-	case registry.OK, registry.Duplicate:
+	case core.OK, core.Duplicate:
 		c.epoch, c.seq, c.acked, c.beats, c.plan = req.granted, 0, 0, 0, 1+r.n(12)
 		c.since, c.away = c.w.now, false
 		c.extendTurn(req.code)
@@ -353,7 +354,7 @@ func (c *client) handleRegistered(req *request) {
 			c.w.sendRequest(c, &request{client: -1, command: leave}, r.between(0, c.ttl))
 		}
 		c.startTimer(r.about(c.ttl / 3))
-	case registry.Taken:
+	case core.Taken:
 		c.key = ""
 		c.startTimer(r.between(c.ttl/2, 2*c.ttl))
 	default: // the lease that was granted for this key has ended since, or a lock was refused
@@ -385,16 +386,16 @@ func (g *oracle) checkBeatAnswer(c *client, req *request) {
 		return
 	}
 	switch req.code {
-	case registry.OK, registry.Duplicate:
+	case core.OK, core.Duplicate:
 		if l.seq < c.seq {
 			g.w.fail("promise 1: seq %d of epoch %d was acknowledged, but only %d is committed", c.seq, l.epoch, l.seq)
 		}
-	case registry.Ended, registry.Superseded:
+	case core.Ended, core.Superseded:
 		if l.live {
 			g.w.fail("promise 2: the answer to %s says that epoch %d has ended (code %d), but it lives", c.name, l.epoch, req.code)
 		}
 	default: // no other client sends heartbeats of this epoch, and they are in order
-		if req.code == registry.NotFound && g.mayForget(l.epoch) {
+		if req.code == core.NotFound && g.mayForget(l.epoch) {
 			return
 		}
 		g.w.fail("promise 2: seq %d of epoch %d was answered with code %d", c.seq, l.epoch, req.code)
@@ -403,11 +404,11 @@ func (g *oracle) checkBeatAnswer(c *client, req *request) {
 
 func (g *oracle) checkGrantAnswer(c *client, command *registry.Grant, req *request) {
 	switch req.code {
-	case registry.OK, registry.Duplicate:
+	case core.OK, core.Duplicate:
 		if l := g.leaseOf(req.granted); l == nil || l.client != c.namesake || !c.careless && g.keys[command.Key] != req.granted {
 			g.w.fail("promise 2: %s was granted epoch %d for key %q, but epoch %d is committed", c.name, req.granted, command.Key, g.keys[command.Key])
 		}
-	case registry.Superseded, registry.Ended:
+	case core.Superseded, core.Ended:
 		if l := g.leaseOf(g.keys[command.Key]); l == nil || l.live {
 			g.w.fail("promise 2: the answer to %s says that the lease of its key %q has ended (code %d), but it lives", c.name, command.Key, req.code)
 		}

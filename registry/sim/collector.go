@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // inFlight is how many batches may be proposed and not applied yet.
@@ -39,7 +40,7 @@ type request struct {
 	command    registry.Command // nil: a heartbeat
 	epoch, seq uint64
 
-	code    registry.Code
+	code    core.Code
 	unknown bool // it is unknown whether the command took effect
 	current uint64
 	granted uint64
@@ -79,7 +80,7 @@ func (n *node) takeRequest(r uint32) {
 	switch {
 	case req.state != waiting:
 	case n.w.options.Bugs.RefuseLocally && n.isUnknownEpoch(req):
-		req.code = registry.NotFound
+		req.code = core.NotFound
 		n.sendReply(r)
 	default:
 		n.dispatch(r)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Small tests for faults that the simulator found in the registry.
@@ -21,7 +22,7 @@ func TestLeaseRenewedAfterALoadEndsInTime(t *testing.T) {
 	apply(before, 1, 0, &registry.Grant{NS: ns, ID: "c0", TTL: uint32(ttl / time.Millisecond)})
 
 	r := registry.NewReplica("n1")
-	before.Flush(func(k registry.Kind, key, value []byte) {
+	before.Flush(func(k record.Kind, key, value []byte) {
 		if err := r.Load(k, key, value); err != nil {
 			t.Fatal(err)
 		}

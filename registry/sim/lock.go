@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // In half of the seeds, the clients from firstContender on contend for lockNames.
@@ -35,7 +36,7 @@ func (c *client) contend(g *registry.Grant) registry.Command {
 
 // extendTurn moves the deadline after an acknowledged grant or renewal. A duplicate
 // extends nothing, so it counts from the first attempt.
-func (c *client) extendTurn(code registry.Code) {
+func (c *client) extendTurn(code core.Code) {
 	if request, ok := c.command.(*registry.Contend); ok {
 		c.turn, c.plan = &turn{lock: registry.LockName(c.id), epoch: c.epoch, limit: request.Limit}, 0
 	}
@@ -43,7 +44,7 @@ func (c *client) extendTurn(code registry.Code) {
 		return
 	}
 	sent := c.lastSent
-	if code == registry.Duplicate {
+	if code == core.Duplicate {
 		sent = c.firstSent
 	}
 	c.turn.until = sent + onSlowestClock(c.ttl)
@@ -54,7 +55,7 @@ func (c *client) extendTurn(code registry.Code) {
 func (c *client) pollTurn() {
 	t, n := c.turn, c.w.nodes[c.endpoint]
 	if !t.held && n.up && !n.isPaused() && !c.w.links.clients[c.index][n.id] {
-		t.held = n.replica.Turn(ns, c.id, t.epoch).Code == registry.OK
+		t.held = n.replica.Turn(ns, c.id, t.epoch).Code == core.OK
 	}
 	if t.held && t.until > c.w.now {
 		c.w.oracle.checkWork(t)
@@ -62,7 +63,7 @@ func (c *client) pollTurn() {
 }
 
 // wakeContenders ends the long polls at this node whose ids an entry has named.
-func (n *node) wakeContenders(changed []registry.Identity) {
+func (n *node) wakeContenders(changed []core.Identity) {
 	for _, who := range changed {
 		if registry.LockName(who.ID) == "" {
 			continue // a lock, not a contender

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const (
@@ -148,12 +149,12 @@ func (p *mailClient) handleAnswer(i uint32, req *request) {
 }
 
 // planNext sets the time of the next command after a definite answer.
-func (p *mailClient) planNext(code registry.Code) {
+func (p *mailClient) planNext(code core.Code) {
 	r := &p.w.mail.random
 	switch {
 	case p.isReader():
 		p.startTimer(r.between(50*time.Millisecond, time.Second))
-	case code == registry.MailboxFull:
+	case code == core.MailboxFull:
 		p.startTimer(r.between(time.Second, 3*time.Second))
 	case r.p(0.1):
 		p.startTimer(r.between(10*time.Second, 40*time.Second)) // long enough for the registry to forget the mailbox
@@ -286,7 +287,7 @@ func (n *node) proposeForOverdue(mono time.Duration) {
 func (n *node) ackMailBeforeCommit(e *entry) {
 	for _, r := range e.requests {
 		if req := &n.w.requests[r]; req.post != 0 {
-			req.code = registry.OK
+			req.code = core.OK
 			n.sendReply(r)
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // node is one server: its process, its clocks, its Raft node, and the code around its
@@ -163,7 +165,7 @@ func (n *node) noticeLeadership() {
 		n.startLeading()
 		e := n.w.newEntry(n, &registry.Serve{Term: n.leadTerm, ClusterID: "c", Retention: n.w.drawRetention()})
 		if n.w.seed%2 == 1 || n.leadTerm > 2 || n.w.hasOwners() { // so that the rules change both in new clusters and in running ones
-			e.content.Commands = append(e.content.Commands, &registry.SetRules{Level: registry.LatestRules})
+			e.content.Commands = append(e.content.Commands, &registry.SetRules{Level: core.LatestRules})
 			if n.w.seed%5 == 3 { // only a sole voter needs it, but it must be safe under every fault
 				e.content.Commands = append(e.content.Commands, &registry.SkipRevisions{})
 			}
@@ -303,7 +305,7 @@ func (n *node) saveImage() {
 		d.records = make(map[string][]byte)
 	}
 	var name []byte
-	n.replica.Flush(func(k registry.Kind, key, value []byte) {
+	n.replica.Flush(func(k record.Kind, key, value []byte) {
 		name = append(append(name[:0], byte(k)), key...)
 		if value == nil {
 			delete(d.records, string(name))
@@ -333,7 +335,7 @@ func (n *node) loadImage() {
 // load loads the image into an empty replica.
 func (d *disk) load(r *registry.Replica) error {
 	for _, name := range slices.Sorted(maps.Keys(d.records)) {
-		if err := r.Load(registry.Kind(name[0]), []byte(name[1:]), d.records[name]); err != nil {
+		if err := r.Load(record.Kind(name[0]), []byte(name[1:]), d.records[name]); err != nil {
 			return fmt.Errorf("load the image: %w", err)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // raft is a node's part of the replicated log. The term, the vote and the log are
@@ -486,7 +487,7 @@ func (n *node) releaseHeld() {
 func (n *node) ackBeforeCommit(e *entry) {
 	for _, r := range e.beats {
 		req := &n.w.requests[r]
-		req.code = registry.OK
+		req.code = core.OK
 		n.sendReply(r)
 	}
 }

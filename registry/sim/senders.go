@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // The senders of messages to owners and rooms. The limit is so low that a run reaches it.
@@ -34,18 +35,18 @@ func (a *app) deleteDeliveries() {
 }
 
 // isExcused reports whether the sender of a message is a reason for the code of a refusal.
-func (o *deliveryOracle) isExcused(c *registry.Deliver, code registry.Code) bool {
+func (o *deliveryOracle) isExcused(c *registry.Deliver, code core.Code) bool {
 	switch code {
-	case registry.RulesTooOld:
-		return c.Sender != "" && o.w.oracle.rules < registry.SenderRules
-	case registry.OwnerMailFull, registry.OwnerWaitingFull, registry.OwnerMailTooLarge:
+	case core.RulesTooOld:
+		return c.Sender != "" && o.w.oracle.rules < core.SenderRules
+	case core.OwnerMailFull, core.OwnerWaitingFull, core.OwnerMailTooLarge:
 		return c.Sender == limitedSender && o.sent[c.Message] == nil
 	}
 	return false
 }
 
 func (o *deliveryOracle) followDelete(c *registry.DeleteMail, res *registry.Result) {
-	if res.Code != registry.OK {
+	if res.Code != core.OK {
 		return
 	}
 	sent := func(d *delivery) bool { return c.Sender != "" && d.Sender == c.Sender }
@@ -80,8 +81,8 @@ func (b *mailbox) unended() []*mailMessage {
 
 // applyDelete relies on each sender having one mailbox.
 func (g *mailOracle) applyDelete(e *entry, c *registry.DeleteMail) mailAnswer {
-	if g.w.oracle.rules < registry.SenderRules {
-		return g.refuse(registry.RulesTooOld)
+	if g.w.oracle.rules < core.SenderRules {
+		return g.refuse(core.RulesTooOld)
 	}
 	b := g.mailboxOf(cmp.Or(c.Mailbox, strings.TrimPrefix(c.Sender, registry.SenderToken)))
 	list := b.unended()
@@ -93,7 +94,7 @@ func (g *mailOracle) applyDelete(e *entry, c *registry.DeleteMail) mailAnswer {
 		g.nextRevision(b)
 		g.endMessage(e, b, l, registry.MessageExpired)
 	}
-	return mailAnswer{registry.OK, g.w.oracle.revision, registry.MailResult{Acked: len(list)}}
+	return mailAnswer{core.OK, g.w.oracle.revision, registry.MailResult{Acked: len(list)}}
 }
 
 // checkCharges checks that each sender is charged for exactly its pending messages and dead letters.

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/rollcall/rollcall/internal/lib/notify"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // bells wakes listeners when a mailbox may have something new, or when the lock or the
@@ -15,7 +15,7 @@ type bells struct {
 	most int // most bells at once
 
 	mu    sync.Mutex // guards the fields below, and all bells and listeners
-	byID  map[registry.Identity]*Bell
+	byID  map[core.Identity]*Bell
 	count int
 }
 
@@ -23,7 +23,7 @@ type bells struct {
 // they keep for that id, since there may be a million bells, and an allocation or a map entry
 // for each would take more memory. A bell must not be copied between Add and Remove.
 type Bell struct {
-	id       registry.Identity
+	id       core.Identity
 	listener *Listener // nil unless the bell was added to a listener
 
 	next, previous *Bell // other bells of the same id
@@ -32,18 +32,18 @@ type Bell struct {
 }
 
 // BellOf returns a bell for the mailbox of an id. It rings once it was added to a Listener.
-func BellOf(id registry.Identity) Bell { return Bell{id: id} }
+func BellOf(id core.Identity) Bell { return Bell{id: id} }
 
 // ID returns the id whose mailbox the bell is for.
-func (b *Bell) ID() registry.Identity { return b.id }
+func (b *Bell) ID() core.Identity { return b.id }
 
 func newBells(most int) *bells {
-	return &bells{most: most, byID: make(map[registry.Identity]*Bell)}
+	return &bells{most: most, byID: make(map[core.Identity]*Bell)}
 }
 
 // ringBells wakes the listeners of these ids. It is called while the replica is locked, so it does
 // not wait.
-func (b *bells) ringBells(ids []registry.Identity) {
+func (b *bells) ringBells(ids []core.Identity) {
 	if len(ids) == 0 {
 		return
 	}
@@ -153,10 +153,10 @@ func (b *bells) removeBell(one *Bell) {
 }
 
 // Take returns the ids whose bells rang since the last call, each once.
-func (l *Listener) Take() []registry.Identity {
+func (l *Listener) Take() []core.Identity {
 	l.bells.mu.Lock()
 	defer l.bells.mu.Unlock()
-	ids := make([]registry.Identity, 0, len(l.rung))
+	ids := make([]core.Identity, 0, len(l.rung))
 	for _, one := range l.rung {
 		if one.rung {
 			one.rung = false

@@ -9,9 +9,10 @@ import (
 
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
-func identity(id string) registry.Identity { return registry.Identity{NS: "default", ID: id} }
+func identity(id string) core.Identity { return core.Identity{NS: "default", ID: id} }
 
 func TestBells(t *testing.T) {
 	h := newTestHub(t, new(source), Config{})
@@ -27,8 +28,8 @@ func TestBells(t *testing.T) {
 			t.Errorf("rang: %v, want %v", got, want)
 		}
 	}
-	h.Publish(&registry.Outcome{Revision: 1, Mail: []registry.Identity{identity("b"), {NS: "other", ID: "a"}}})
-	h.Publish(&registry.Outcome{Revision: 2, Mail: []registry.Identity{identity("b"), identity("c")}})
+	h.Publish(&registry.Outcome{Revision: 1, Mail: []core.Identity{identity("b"), {NS: "other", ID: "a"}}})
+	h.Publish(&registry.Outcome{Revision: 2, Mail: []core.Identity{identity("b"), identity("c")}})
 	rang(one, "b")
 	rang(two, "b")
 	rang(one)
@@ -71,8 +72,8 @@ func add(t *testing.T, l *Listener, id string) *Bell {
 	return &one
 }
 
-func identities(ids []string) []registry.Identity {
-	all := make([]registry.Identity, len(ids))
+func identities(ids []string) []core.Identity {
+	all := make([]core.Identity, len(ids))
 	for i, id := range ids {
 		all[i] = identity(id)
 	}
@@ -132,7 +133,7 @@ func TestBellsOfOneID(t *testing.T) {
 	for _, leaves := range []int{1, 0, 2, 0, 0} {
 		left[leaves].Close()
 		left = append(left[:leaves], left[leaves+1:]...)
-		b.ringBells([]registry.Identity{identity("a")})
+		b.ringBells([]core.Identity{identity("a")})
 		for i, l := range left {
 			if len(l.Take()) != 1 {
 				t.Errorf("listener %d of %d was not rung", i, len(left))
@@ -167,7 +168,7 @@ func TestNobodyMissesABell(t *testing.T) {
 			mu.Lock()
 			at[i] = n
 			mu.Unlock()
-			h.bells.ringBells([]registry.Identity{identity(fmt.Sprint(i))})
+			h.bells.ringBells([]core.Identity{identity(fmt.Sprint(i))})
 		}
 	}
 	listening.Wait()

@@ -18,7 +18,7 @@ import (
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/internal/tools/lab"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 type request struct{ method, path, body string }
@@ -198,7 +198,7 @@ func tryRaft(t *testing.T, addr string) attempt {
 	port, err := peer.Open(peer.Config{
 		Addr:     lab.Caller + ":0",
 		Identity: func() peer.Identity { return peer.Identity{Node: "visitor", Incarnation: "0123456789abcdef"} },
-		Rules:    func() peer.Rules { return peer.Rules{Knows: registry.LatestRules, FixedLease: true} },
+		Rules:    func() peer.Rules { return peer.Rules{Knows: core.LatestRules, FixedLease: true} },
 	})
 	check(t, err)
 	defer port.Close()

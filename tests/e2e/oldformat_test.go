@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // format4 has three crashed nodes of 21cc0280, and the script that recorded them. n3 lacks acknowledged
@@ -39,8 +39,8 @@ func TestCrashedClusterOfFormat4Upgrades(t *testing.T) {
 			}
 			c.awaitReady(t, time.Minute)
 			for _, p := range c.others(last) {
-				if got := p.view().RulesLevel; got < registry.MinServingRules {
-					t.Errorf("%s is ready at rules level %d, want %d or more", p.id, got, registry.MinServingRules)
+				if got := p.view().RulesLevel; got < core.MinServingRules {
+					t.Errorf("%s is ready at rules level %d, want %d or more", p.id, got, core.MinServingRules)
 				}
 			}
 			last.start()
@@ -53,7 +53,7 @@ func TestCrashedClusterOfFormat4Upgrades(t *testing.T) {
 				return job.State == wire.JobLate
 			})
 			eventually(t, time.Minute, "the rules level is the latest", func() bool {
-				return last.view().RulesLevel == registry.LatestRules
+				return last.view().RulesLevel == core.LatestRules
 			})
 
 			for _, p := range c {

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // TestRollingUpgradeUnderClients replaces the last release by this build, one node after
@@ -47,7 +47,7 @@ func TestRollingUpgradeUnderClients(t *testing.T) {
 }
 
 // latestRules is the rules level of this build.
-const latestRules = registry.LatestRules
+const latestRules = core.LatestRules
 
 // awaitRules waits until the cluster follows the rules that only the new build knows.
 func (c cluster) awaitRules(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // timeout bounds every wait. Nothing takes nearly as long on an idle machine.
@@ -64,7 +64,7 @@ func newSite(t *testing.T, secured bool) *site {
 	for _, url := range s.urls {
 		s.await("rollcall healthcheck --addr " + url)
 	}
-	s.await(fmt.Sprintf(`rollcall cluster status -o json | grep '"rules_level": *%d'`, registry.LatestRules))
+	s.await(fmt.Sprintf(`rollcall cluster status -o json | grep '"rules_level": *%d'`, core.LatestRules))
 	return s
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // maxRecentGrants is the capacity of recentGrants.
@@ -87,7 +88,7 @@ func isAboutNoLiveLease(err error) bool {
 func (g *Guard) AuditGrant(who Caller, cmd *registry.Grant, result *registry.Result, err error) {
 	var replaced uint64
 	switch {
-	case err == nil && result.Code == registry.OK:
+	case err == nil && result.Code == core.OK:
 		replaced = result.ReplacedEpoch
 		if !who.isPrivileged() && !who.HasTicket() {
 			g.recentGrants.add(result.Lease.Epoch, who.Token.ID)
@@ -136,7 +137,7 @@ func (g *Guard) AuditPing(who Caller, cmd *registry.Ping, result *registry.Resul
 		g.AuditPatch(who, &registry.Patch{NS: cmd.NS, ID: cmd.ID, Address: cmd.Address, Port: cmd.Port, Tags: cmd.Tags, Merge: &cmd.Meta}, result, err)
 	case err != nil:
 		g.AuditLease(who, "leave", cmd.NS, cmd.ID, 0, err, "failed", true)
-	case result.Code == registry.OK:
+	case result.Code == core.OK:
 		g.AuditLease(who, "leave", cmd.NS, cmd.ID, result.Certificate.Epoch, nil, "failed", true)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/record"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -49,7 +50,7 @@ type Node interface {
 	AwaitRevision(ctx context.Context, revision uint64) error
 	// Record returns a record from disk, of the kinds that are not kept in memory:
 	// KindBody and KindReason. It returns false when there is none.
-	Record(kind registry.Kind, key []byte) ([]byte, bool, error)
+	Record(kind record.Kind, key []byte) ([]byte, bool, error)
 	// Hub has the events that this replica applies, encoded by EncodeEvent.
 	Hub() *watch.Hub
 	// Cluster describes the cluster.

@@ -17,7 +17,7 @@ type Status struct {
 	NeverCaughtUp bool
 	// Behind is true while the node cannot apply the entries of a leader that it reaches, or has no disk space for them.
 	Behind bool
-	// BelowRules is true while the replica's data is below registry.MinServingRules. NeverCaughtUp is true then too.
+	// BelowRules is true while the replica's data is below core.MinServingRules. NeverCaughtUp is true then too.
 	BelowRules bool
 	// Ready is nil when the node is ready, and otherwise the reason why it is not.
 	Ready error

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -29,7 +30,7 @@ type fakeNode struct {
 func newFakeNode(keptEvents uint32) *fakeNode {
 	n := &fakeNode{Store: replicatest.New()}
 	n.Applied = func(*registry.Outcome) { n.applied.Broadcast() }
-	n.apply(&registry.SetRules{Level: registry.LatestRules, FirstRevision: 1000}, &registry.Serve{Term: 1, Retention: registry.Retention{EventMax: keptEvents}})
+	n.apply(&registry.SetRules{Level: core.LatestRules, FirstRevision: 1000}, &registry.Serve{Term: 1, Retention: registry.Retention{EventMax: keptEvents}})
 	return n
 }
 

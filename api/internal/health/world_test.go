@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const (
@@ -31,7 +32,7 @@ type world struct {
 func newWorld(t testing.TB, keep registry.Retention) *world {
 	w := &world{TB: t, Store: replicatest.New()}
 	w.Wall = dawn
-	w.apply(&registry.Serve{Term: 1, ClusterID: "c", Retention: keep}, &registry.SetRules{Level: registry.LatestRules, FirstRevision: registry.FirstRevision(dawn)})
+	w.apply(&registry.Serve{Term: 1, ClusterID: "c", Retention: keep}, &registry.SetRules{Level: core.LatestRules, FirstRevision: registry.FirstRevision(dawn)})
 	w.incidents = evaluator.NewSource(w.View, 0)
 	return w
 }
@@ -57,7 +58,7 @@ func noIncidents() *ledger.Snapshot { return new(ledger.Snapshot) }
 func (w *world) commit(advance int64, commands ...registry.Command) {
 	w.Helper()
 	for i, r := range w.Advance(advance, commands...).Results {
-		if r.Code != registry.OK {
+		if r.Code != core.OK {
 			w.Fatalf("%+v: %v", commands[i], r.Code)
 		}
 	}

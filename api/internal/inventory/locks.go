@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // lockState returns the state of a lock that is in use.
@@ -45,7 +46,7 @@ func LockName(r *registry.Replica, ns, key string) string {
 	}
 
 	var first string
-	switch usage := r.LockUsage(registry.Identity{NS: ns, ID: key}, 1); {
+	switch usage := r.LockUsage(core.Identity{NS: ns, ID: key}, 1); {
 	case usage.Holders > 0:
 		first = usage.FirstHolders[0]
 	case usage.Blocked > 0:
@@ -65,7 +66,7 @@ func LockNameIn(id string, spec *registry.Spec) string {
 }
 
 func findLock(r *registry.Replica, ns, key string) (wire.Thing, bool) {
-	usage := r.LockUsage(registry.Identity{NS: ns, ID: key}, 1)
+	usage := r.LockUsage(core.Identity{NS: ns, ID: key}, 1)
 	t := wire.Thing{NS: ns, ThingRef: wire.ThingRef{Kind: thing.Lock, State: lockState(usage.Holders)}, ID: key, Count: usage.Holders, Waiting: usage.Waiters}
 
 	var first string

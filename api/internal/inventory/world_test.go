@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const (
@@ -45,7 +46,7 @@ func (anybody) MayCountMail(_, _ string) bool { return true }
 func newWorld(t testing.TB) *world {
 	w := &world{TB: t, Store: replicatest.New(), ns: "default"}
 	w.Wall = dawn
-	w.apply(&registry.Serve{Term: 1, ClusterID: "c"}, &registry.SetRules{Level: registry.LatestRules, FirstRevision: registry.FirstRevision(dawn)})
+	w.apply(&registry.Serve{Term: 1, ClusterID: "c"}, &registry.SetRules{Level: core.LatestRules, FirstRevision: registry.FirstRevision(dawn)})
 
 	w.incidents = evaluator.NewSource(w.View, 0)
 	w.source = &Source{Incidents: w.incidents.Snapshot, Jobs: new(job.Lister)}
@@ -62,7 +63,7 @@ func newWorld(t testing.TB) *world {
 func (w *world) apply(commands ...registry.Command) {
 	w.Helper()
 	for i, r := range w.Apply(commands...).Results {
-		if r.Code != registry.OK {
+		if r.Code != core.OK {
 			w.Fatalf("%+v: %v", commands[i], r.Code)
 		}
 	}

@@ -8,9 +8,10 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 var durationBuckets = []float64{.0005, .001, .002, .004, .008, .016, .032, .064, .128, .256, .512, 1, 2, 5}
@@ -22,7 +23,7 @@ type Metrics struct {
 	InFlight  prometheus.Gauge
 
 	beats     *prometheus.CounterVec
-	byCode    [registry.Jump + 1]prometheus.Counter // of beats, looked up once
+	byCode    [core.Jump + 1]prometheus.Counter // of beats, looked up once
 	LostBeats prometheus.Counter
 
 	encoded, shared prometheus.Counter // pages
@@ -95,7 +96,7 @@ func New(reg prometheus.Registerer) (*Metrics, error) {
 		m.refusals[cause] = refusals.WithLabelValues(string(cause))
 	}
 	for code := range m.byCode {
-		m.byCode[code] = m.beats.WithLabelValues(outcome(registry.Code(code)))
+		m.byCode[code] = m.beats.WithLabelValues(outcome(core.Code(code)))
 	}
 	m.LostBeats = m.beats.WithLabelValues("lost")
 	m.Slow, m.Compacted, m.Stale = cutOff.WithLabelValues("slow"), cutOff.WithLabelValues("compacted"), cutOff.WithLabelValues("stale")
@@ -106,11 +107,11 @@ func New(reg prometheus.Registerer) (*Metrics, error) {
 }
 
 // outcome names what became of a beat.
-func outcome(code registry.Code) string {
+func outcome(code core.Code) string {
 	switch code {
-	case registry.OK:
+	case core.OK:
 		return "accepted"
-	case registry.Duplicate:
+	case core.Duplicate:
 		return "duplicate"
 	}
 	return string(problem.BeatCode(code))
@@ -135,7 +136,7 @@ func (m *Metrics) CountPage(shared bool) {
 }
 
 // BeatCounter counts beats with that outcome.
-func (m *Metrics) BeatCounter(code registry.Code) prometheus.Counter {
+func (m *Metrics) BeatCounter(code core.Code) prometheus.Counter {
 	if int(code) < len(m.byCode) {
 		return m.byCode[code]
 	}

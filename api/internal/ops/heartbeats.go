@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/groupcommit"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // PendingBeat is the backend.BeatWaiter of a caller that has one heartbeat in flight at a time.
@@ -63,13 +64,13 @@ func (s *Service) FinishBeat(ns, id string, b params.Beat, result registry.BeatR
 
 // CountBeat records the outcome and the round trip of a heartbeat, and reports whether it was
 // accepted. It does not wait for the node.
-func (s *Service) CountBeat(ns string, b params.Beat, code registry.Code, err error) (accepted bool) {
+func (s *Service) CountBeat(ns string, b params.Beat, code core.Code, err error) (accepted bool) {
 	if err != nil {
 		s.Metrics.LostBeats.Inc()
 		return false
 	}
 	s.Metrics.BeatCounter(code).Inc()
-	accepted = code == registry.OK || code == registry.Duplicate
+	accepted = code == core.OK || code == core.Duplicate
 	if accepted && b.RTT >= 0 {
 		s.RTTs.Add(ns, b.Epoch, b.RTT)
 	}
@@ -80,10 +81,10 @@ func (s *Service) CountBeat(ns string, b params.Beat, code registry.Code, err er
 // ended, the problem has its certificate: this replica has applied the end by then.
 func (s *Service) RefusedBeat(ns, id string, b params.Beat, result registry.BeatResult) error {
 	no := problem.Refusal{Code: result.Code, NS: ns, ID: id, Epoch: b.Epoch, Current: result.Current}
-	if result.Code != registry.StaleSequence && result.Code != registry.Jump && s.EpochEnded(b.Epoch) { // it may be another id's
+	if result.Code != core.StaleSequence && result.Code != core.Jump && s.EpochEnded(b.Epoch) { // it may be another id's
 		s.RTTs.Forget(b.Epoch)
 	}
-	if result.Code == registry.Ended {
+	if result.Code == core.Ended {
 		if c := s.CertificateOf(b.Epoch); c != nil && c.NS == ns && c.ID == id {
 			no.Certificate = c
 		}
@@ -108,7 +109,7 @@ func (s *Service) RenewBatch(ctx context.Context, who access.Caller, ns string, 
 		return wire.HeartbeatsResult{}, nil, err
 	}
 	for i := 0; o.RTT >= 0 && i < len(results); i++ {
-		if code := results[i].Code; code == registry.OK || code == registry.Duplicate {
+		if code := results[i].Code; code == core.OK || code == core.Duplicate {
 			epoch, _ := beats.At(i)
 			s.RTTs.Add(ns, epoch, o.RTT)
 		}
@@ -140,14 +141,14 @@ func (s *Service) sumUp(beats registry.Beats, results []registry.BeatResult) wir
 	for i := range results {
 		result := &results[i]
 		switch result.Code {
-		case registry.OK:
+		case core.OK:
 			batch.Accepted++
-		case registry.Duplicate:
+		case core.Duplicate:
 			batch.Duplicates++
 		default:
 			epoch, seq := beats.At(i)
 			rejected := wire.RejectedBeat{Epoch: epoch, Seq: seq, Code: problem.BeatCode(result.Code)}
-			if result.Code == registry.StaleSequence || result.Code == registry.Jump {
+			if result.Code == core.StaleSequence || result.Code == core.Jump {
 				rejected.CurrentSeq = result.Current
 			}
 			batch.Rejected = append(batch.Rejected, rejected)
@@ -160,7 +161,7 @@ func (s *Service) sumUp(beats registry.Beats, results []registry.BeatResult) wir
 			batch.Pending = append(batch.Pending, [2]uint64{epoch, uint64(result.Pending)})
 		}
 	}
-	s.Metrics.BeatCounter(registry.OK).Add(float64(batch.Accepted))
-	s.Metrics.BeatCounter(registry.Duplicate).Add(float64(batch.Duplicates))
+	s.Metrics.BeatCounter(core.OK).Add(float64(batch.Accepted))
+	s.Metrics.BeatCounter(core.Duplicate).Add(float64(batch.Duplicates))
 	return batch
 }

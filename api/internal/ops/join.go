@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // Join registers a device and its memberships with one command. Each room has its own outcome.
@@ -42,7 +43,7 @@ func (s *Service) Join(ctx context.Context, l *Registration, f *params.Members, 
 	for i, outcome := range result.Beats {
 		outcomes[places[i]] = s.recordOutcome(l.Who, &cmd.Rooms.Grants[i], outcome)
 	}
-	if result.Code == registry.Duplicate {
+	if result.Code == core.Duplicate {
 		outcomes = s.membershipsOf(ctx, l.Who, result.Lease)
 	}
 	joined := wire.Joined{Grant: render.Grant(&result), Rooms: outcomes}

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // madeIDs is the UUID namespace of ids that follow from an Idempotency-Key.
@@ -57,7 +58,7 @@ func (s *Service) RegisterLease(ctx context.Context, l *Registration, f *params.
 	if cmd.Written != nil {
 		grant.WrittenMS = result.Lease.GrantedAt
 	}
-	return grant, result.Created && result.Code == registry.OK, err
+	return grant, result.Created && result.Code == core.OK, err
 }
 
 // admitRegistration completes and checks the grant that was read from f, and returns the command for it.

@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // contend returns the command that makes a grant contend for a lock. The id names its lock, so
@@ -31,7 +32,7 @@ func contend(grant *registry.Grant, lock params.LockRequest) (registry.Command, 
 
 // LockState returns the state that a result of registry.State.Turn stands for, or its refusal.
 func LockState(turn *registry.Result, ns, id string, epoch uint64) (string, error) {
-	if turn.Code == registry.Locked {
+	if turn.Code == core.Locked {
 		return wire.LockWaiting, nil
 	}
 	return wire.LockHeld, problem.OfResult(turn, ns, id, epoch)

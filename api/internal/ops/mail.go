@@ -14,6 +14,8 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // SendMessage puts the message that f, a wire.NewMessage, describes into a mailbox.
@@ -96,7 +98,7 @@ func (s *Service) admitOrder(who access.Caller, ns string, m *registry.Send) err
 
 // refusedDelivery returns the problem for a Deliver that this node has applied, or nil.
 func (s *Service) refusedDelivery(c *registry.Deliver, result *registry.Result) error {
-	if result.Code == registry.OK {
+	if result.Code == core.OK {
 		return nil
 	}
 	if c.Owner != "" { // only mail-bytes refuses a message to a service, and its problem explains the copies
@@ -113,7 +115,7 @@ func (s *Service) refusedDelivery(c *registry.Deliver, result *registry.Result) 
 // overMailBytes returns the problem for a send that the cluster's mail-bytes has refused, or nil. A full
 // mailbox has the same code.
 func (s *Service) overMailBytes(body *registry.Body, result *registry.Result) error {
-	if result.Code != registry.MailboxFull {
+	if result.Code != core.MailboxFull {
 		return nil
 	}
 
@@ -124,7 +126,7 @@ func (s *Service) overMailBytes(body *registry.Body, result *registry.Result) er
 
 // overMailQuota returns the problem for a send that was refused with OverQuota, or nil.
 func (s *Service) overMailQuota(ns string, result *registry.Result) error {
-	if result.Code != registry.OverQuota {
+	if result.Code != core.OverQuota {
 		return nil
 	}
 	return cmp.Or(s.overNamespaceLimit(ns, result), problem.OverMailQuota(ns))
@@ -173,7 +175,7 @@ func (s *Service) fitNackToRules(ctx context.Context, c *registry.Nack) error {
 		return nil
 	}
 
-	reached, err := s.hasRules(ctx, registry.ReliableMailRules)
+	reached, err := s.hasRules(ctx, core.ReliableMailRules)
 	if !reached {
 		c.GiveUp = false
 		c.Unordered = false
@@ -190,7 +192,7 @@ const ShortestWait = 5 * time.Millisecond
 // A replica that lags, or whose process was paused, underestimates the cluster time. The wall clock says by how
 // much, but counts only up to the replica's staleness, because it may be wrong. Cluster time may also have stood
 // still for lack of a leader. So such a replica reports no gap for an overdue message, and ends the page before it.
-func PendingMessages(r *registry.Replica, mono time.Duration, status backend.Status, box registry.Identity, after uint64, limit int) registry.MessagePage {
+func PendingMessages(r *registry.Replica, mono time.Duration, status backend.Status, box core.Identity, after uint64, limit int) registry.MessagePage {
 	now, lag := r.ClusterNow(mono), time.Now().UnixMilli()-r.WallNow(mono)
 	if status.StalenessKnown {
 		if status.Staleness <= usualStaleness {
@@ -215,7 +217,7 @@ const usualStaleness = 300 * time.Millisecond
 
 // ReadMessages fetches the bodies of messages that a view returned. It leaves out
 // messages that have ended since.
-func (s *Service) ReadMessages(box registry.Identity, messages []registry.Message) ([]wire.Message, error) {
+func (s *Service) ReadMessages(box core.Identity, messages []registry.Message) ([]wire.Message, error) {
 	all := make([]wire.Message, 0, len(messages))
 	for i := range messages {
 		m, there, err := s.ReadMessage(box, &messages[i])
@@ -230,8 +232,8 @@ func (s *Service) ReadMessages(box registry.Identity, messages []registry.Messag
 }
 
 // ReadMessage returns a message with its body, or false when the message has ended.
-func (s *Service) ReadMessage(box registry.Identity, m *registry.Message) (wire.Message, bool, error) {
-	record, found, err := s.Node.Record(registry.KindBody, m.Key[:])
+func (s *Service) ReadMessage(box core.Identity, m *registry.Message) (wire.Message, bool, error) {
+	record, found, err := s.Node.Record(record.KindBody, m.Key[:])
 	if err == nil && !found {
 		return wire.Message{}, false, s.checkMissing(box, m)
 	}
@@ -253,7 +255,7 @@ func (s *Service) ReadMessage(box registry.Identity, m *registry.Message) (wire.
 
 // checkMissing returns an error when a message without a body has not ended since it was
 // seen: then the body is lost.
-func (s *Service) checkMissing(box registry.Identity, seen *registry.Message) (err error) {
+func (s *Service) checkMissing(box core.Identity, seen *registry.Message) (err error) {
 	s.Node.View(func(replica *registry.Replica, _ time.Duration) {
 		m, known := replica.Message(box.NS, box.ID, seen.ID)
 		if known && m.Offset == seen.Offset && (m.State == registry.MessagePending || m.State == registry.MessageDead) {
@@ -266,7 +268,7 @@ func (s *Service) checkMissing(box registry.Identity, seen *registry.Message) (e
 // nackReason returns the reason of the last nack of a message, "" when it had none.
 func (s *Service) nackReason(m *registry.Message) (string, error) {
 	key := m.ReasonKey()
-	record, _, err := s.Node.Record(registry.KindReason, key[:])
+	record, _, err := s.Node.Record(record.KindReason, key[:])
 	if err != nil {
 		return "", fmt.Errorf("read the reason of message %s: %w", render.UUID(m.ID), err)
 	}
@@ -285,7 +287,7 @@ func (s *Service) nackReason(m *registry.Message) (string, error) {
 //
 // Reads work without a quorum, so a failure is ignored: up_to keeps sparing the messages, and
 // their next delivery tries again.
-func (s *Service) RecordRedelivery(ctx context.Context, who access.Caller, box registry.Identity, messages []registry.Message, queued func()) {
+func (s *Service) RecordRedelivery(ctx context.Context, who access.Caller, box core.Identity, messages []registry.Message, queued func()) {
 	if !slices.ContainsFunc(messages, func(m registry.Message) bool { return m.Attempts > 0 }) {
 		return
 	}

@@ -6,11 +6,12 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // Without a leader, cluster time stands still, and the message may be delivered after all.
 func TestStaleReplicaNeitherDeliversNorSkipsAnOverdueMessage(t *testing.T) {
-	r, box := registry.NewReplica("n1"), registry.Identity{NS: "ns", ID: "door"}
+	r, box := registry.NewReplica("n1"), core.Identity{NS: "ns", ID: "door"}
 	entry := &registry.Entry{Wall: time.Now().Add(-time.Minute).UnixMilli()}
 	for i, ttl := range []uint64{3_600_000, 25_000, 3_600_000} {
 		entry.Commands = append(entry.Commands, &registry.Send{NS: box.NS, ID: box.ID, Message: registry.MessageID{byte(i + 1)}, TTL: ttl})

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // PingLease commits a ping, and returns the lease as a read would show it: a wire.Lease, or after
@@ -82,7 +83,7 @@ func (s *Service) ChangeJob(ctx context.Context, who access.Caller, ns, id strin
 		if err != nil {
 			return nil, result, err
 		}
-		if result.Code != registry.Superseded {
+		if result.Code != core.Superseded {
 			return j, result, s.refusedPing(&c.Ping, &result)
 		}
 	}
@@ -92,12 +93,12 @@ func (s *Service) ChangeJob(ctx context.Context, who access.Caller, ns, id strin
 // refusedPing returns the problem for a Ping that was applied, or nil.
 func (s *Service) refusedPing(c *registry.Ping, result *registry.Result) error {
 	switch result.Code {
-	case registry.TooMuchMeta:
+	case core.TooMuchMeta:
 		return problem.Invalid(params.Meta, "the lease would have more than %d pairs of meta: remove some with meta.KEY=", registry.MaxMetaPairs)
-	case registry.TooManyJobs:
+	case core.TooManyJobs:
 		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
 			"a namespace keeps the schedules and runs of at most %d jobs, and a cluster of %d: use rollcall jobs retire for those that are gone", job.MaxJobsPerNS, job.MaxJobs))
-	case registry.Taken:
+	case core.Taken:
 		p := wire.NewProblem(wire.CodeSuperseded, fmt.Sprintf(
 			"%q was registered with epoch %d and is renewed by heartbeats, so a ping cannot change it: ping another id, or end that lease first",
 			c.ID, result.Lease.Epoch))

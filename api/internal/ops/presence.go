@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // admitGrant checks a registration that is known to be valid.
@@ -29,7 +30,7 @@ func (s *Service) admitGrant(ctx context.Context, who access.Caller, c *registry
 // refusedGrant returns the problem for a Grant that this node has applied, or nil. A parent that
 // has ended is reported as its heartbeat would be.
 func (s *Service) refusedGrant(c *registry.Grant, result *registry.Result) error {
-	if result.Code != registry.NoParent {
+	if result.Code != core.NoParent {
 		return s.refusal(result, c.NS, c.ID, 0)
 	}
 	var why registry.Result
@@ -60,7 +61,7 @@ func (s *Service) RegisterLeases(ctx context.Context, l *Registration, f *params
 		}
 		s.completeProxyGrant(l.From, c)
 		if c.ID == c.Spec.Parent.ID {
-			return wire.Registered{}, s.refusedGrant(c, &registry.Result{Code: registry.BadParent})
+			return wire.Registered{}, s.refusedGrant(c, &registry.Result{Code: core.BadParent})
 		}
 	}
 	if err := s.Access.AuthorizeTakeovers(ctx, l.Who, grants...); err != nil {
@@ -80,7 +81,7 @@ func (s *Service) RegisterLeases(ctx context.Context, l *Registration, f *params
 	var epochs []uint64
 	for i, outcome := range result.Beats {
 		c := &grants[i]
-		if outcome.Code == registry.NoParent || outcome.Code == registry.BadParent {
+		if outcome.Code == core.NoParent || outcome.Code == core.BadParent {
 			return wire.Registered{}, s.refusedGrant(c, &registry.Result{Code: outcome.Code})
 		}
 		if done.Leases[i] = s.recordOutcome(l.Who, c, outcome); done.Leases[i].Code == "" {
@@ -95,7 +96,7 @@ func (s *Service) RegisterLeases(ctx context.Context, l *Registration, f *params
 
 // recordOutcome audits a grant of a batch or counts its refusal, and returns what the client is told.
 func (s *Service) recordOutcome(who access.Caller, c *registry.Grant, outcome registry.BeatResult) wire.RegisteredLease {
-	if outcome.Code != registry.OK && outcome.Code != registry.Duplicate {
+	if outcome.Code != core.OK && outcome.Code != core.Duplicate {
 		code := problem.BeatCode(outcome.Code)
 		s.Metrics.CountRefusal(problem.Cause(code))
 		return wire.RegisteredLease{ID: c.ID, Code: code}

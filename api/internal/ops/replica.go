@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -132,7 +133,7 @@ func (s *Service) EpochEnded(epoch uint64) (ended bool) {
 }
 
 // HolderOf returns the id that holds a live epoch.
-func (s *Service) HolderOf(epoch uint64) (id registry.Identity, lives bool) {
+func (s *Service) HolderOf(epoch uint64) (id core.Identity, lives bool) {
 	s.Node.View(func(r *registry.Replica, _ time.Duration) { id.NS, id.ID, lives = r.Holder(epoch) })
 	return id, lives
 }

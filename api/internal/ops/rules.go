@@ -11,7 +11,7 @@ import (
 )
 
 // RequireRules refuses a request for a field that needs a higher rules level than the cluster has.
-// Call it before proposing a command of a level above registry.MinServingRules: during an upgrade
+// Call it before proposing a command of a level above core.MinServingRules: during an upgrade
 // or a hold, the cluster may have nodes that would stop at such an entry.
 func (s *Service) RequireRules(ctx context.Context, level uint32, field string) error {
 	if reached, err := s.hasRules(ctx, level); reached || err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // follower is a node that learns the rules level of its leader in Await.
@@ -26,7 +27,7 @@ func (f *follower) Await(context.Context, backend.Consistency) error {
 }
 
 func TestRequireRulesRefusesOnlyBelowTheLevelOfTheLeader(t *testing.T) {
-	const needed = registry.LatestRules
+	const needed = core.LatestRules
 	node := &follower{Node: backendtest.New(0)}
 	node.Replica = registry.NewReplica("n1")
 	s, err := New(Config{Node: node})

@@ -27,6 +27,7 @@ import (
 	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // Service performs the operations of one node. The transports embed it.
@@ -119,7 +120,7 @@ func (s *Service) refusal(result *registry.Result, ns, id string, epoch uint64) 
 // overNamespaceLimit returns a problem if the limit on namespaces has refused a command. That limit
 // shares its code with the quotas.
 func (s *Service) overNamespaceLimit(ns string, result *registry.Result) (err error) {
-	if result.Code == registry.OverQuota {
+	if result.Code == core.OverQuota {
 		s.Node.View(func(r *registry.Replica, _ time.Duration) {
 			if !r.AdmitsNamespace(ns) {
 				err = problem.TooManyNamespaces(ns, r.MaxNamespaces())

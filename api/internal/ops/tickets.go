@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // ticketTTL returns the longest TTL of a ticket's leases. It bounds how long a membership outlasts
@@ -57,7 +58,7 @@ func (s *Service) admitRoomMessage(ctx context.Context, who access.Caller, ns, r
 	if isSafe {
 		return nil
 	}
-	return s.RequireRules(ctx, registry.RoomRules, "service")
+	return s.RequireRules(ctx, core.RoomRules, "service")
 }
 
 func (s *Service) serviceOf(ns, id string) (service string, alive bool) {

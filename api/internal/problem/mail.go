@@ -6,13 +6,14 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/advice"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // OfDelivery returns the refusal of a message to an owner or a service, or nil. ownerLimit is
 // that of registry.LimitOwnerMail.
 func OfDelivery(result *registry.Result, c *registry.Deliver, ownerLimit uint64) error {
 	switch result.Code {
-	case registry.MailboxFull:
+	case core.MailboxFull:
 		if c.Owner == "" {
 			return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf(
 				"the cluster has no capacity for a copy of the message for each member of %q: acknowledge or delete mail (see rollcall mail usage), or raise --mail-bytes", c.Service))
@@ -20,20 +21,20 @@ func OfDelivery(result *registry.Result, c *registry.Deliver, ownerLimit uint64)
 		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf(
 			"too much mail is pending for owner %q in namespace %q (%d messages at most, --mailbox-messages, --mailbox-bytes), or in the cluster (--mail-bytes): "+
 				"retry when a device has acknowledged some. Dead letters count too: see rollcall mailbox dead", c.Owner, c.NS, registry.MaxWaiting))
-	case registry.SenderFull:
+	case core.SenderFull:
 		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf(
 			"the messages from %s have used their share, 1/%d, of the mail that may be pending for owner %q: retry when a device has acknowledged some",
 			Quote(c.Body.From), registry.SenderShare, c.Owner))
-	case registry.TooManyRecipients:
+	case core.TooManyRecipients:
 		return Invalid("service", "service: %q has more than %d people or %d leases, so nobody got the message: split it, or send to each owner",
 			c.Service, registry.MaxRecipients, registry.MaxRecipientLeases)
-	case registry.OwnerMailFull:
+	case core.OwnerMailFull:
 		return overOwnerMail(c, "has sent too much in the last %d s that is not acknowledged yet (--owner-mail-bytes, %d, counts every copy): retry after that time",
 			registry.CopyGraceMS/1000, ownerLimit)
-	case registry.OwnerWaitingFull:
+	case core.OwnerWaitingFull:
 		return overOwnerMail(c, "has too much mail waiting for other owners (half of --owner-mail-bytes, %d): retry when some is acknowledged or has expired, "+
 			"or ask an operator to delete it with rollcall mail delete", ownerLimit)
-	case registry.OwnerMailTooLarge:
+	case core.OwnerMailTooLarge:
 		return overOwnerMail(c, "has no space for a copy of this message for each recipient (--owner-mail-bytes, %d): send a smaller one, or raise the setting", ownerLimit)
 	}
 	return OfResult(result, c.NS, c.Owner+c.Service, 0)

@@ -7,11 +7,12 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // Refusal is the reason why the state machine refused a command or a heartbeat.
 type Refusal struct {
-	Code        registry.Code
+	Code        core.Code
 	NS, ID      string
 	Epoch       uint64 // that was named, 0 where none was
 	Current     uint64 // the epoch that lives, or the seq last accepted
@@ -22,7 +23,7 @@ type Refusal struct {
 
 // OfResult returns the refusal of a command, or nil.
 func OfResult(result *registry.Result, ns, id string, epoch uint64) error {
-	if result.Code == registry.OK || result.Code == registry.Duplicate {
+	if result.Code == core.OK || result.Code == core.Duplicate {
 		return nil
 	}
 	r := Refusal{
@@ -35,47 +36,47 @@ func OfResult(result *registry.Result, ns, id string, epoch uint64) error {
 // Err returns the problem that tells the client of the refusal.
 func (r *Refusal) Err() error {
 	switch r.Code {
-	case registry.NotFound:
+	case core.NotFound:
 		return NoLease(r.NS, r.ID)
-	case registry.Superseded:
+	case core.Superseded:
 		return r.superseded()
-	case registry.StaleSequence:
+	case core.StaleSequence:
 		p := wire.NewProblem(wire.CodeStaleSequence, fmt.Sprintf("seq %d was already accepted; continue with a higher one", r.Current))
 		p.CurrentSeq = &r.Current
 		return p
-	case registry.Ended:
+	case core.Ended:
 		return r.ended()
-	case registry.Taken:
+	case core.Taken:
 		return r.taken()
-	case registry.Locked:
+	case core.Locked:
 		return r.locked()
-	case registry.NoLock:
+	case core.NoLock:
 		return Invalid("id", "%q is not a contender for a lock: register it with the field lock", r.ID)
-	case registry.NeedsPing:
+	case core.NeedsPing:
 		return Invalid("epoch", "%q is renewed by pings, not by heartbeats: use POST %s/{id}/ping, or rollcall ping", r.ID, wire.PathLeases)
-	case registry.Jump:
+	case core.Jump:
 		p := Invalid("seq", "seq is more than %d ahead of the last one accepted, %d", registry.MaxJump, r.Current)
 		p.CurrentSeq = &r.Current
 		return p
-	case registry.NoMessage:
+	case core.NoMessage:
 		return NoMessage(r.NS, r.ID)
-	case registry.MailboxFull:
+	case core.MailboxFull:
 		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf(
 			"the mailbox of %q in namespace %q is full (--mailbox-messages, --mailbox-bytes): "+
 				"retry when its reader has caught up. Dead letters count too: see rollcall mailbox dead", r.ID, r.NS))
-	case registry.OverQuota:
+	case core.OverQuota:
 		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
 			"the lease quota of namespace %q is full: end leases, or raise --namespace-leases", r.NS))
-	case registry.BadParent:
+	case core.BadParent:
 		return Invalid("parent", "parent: want a lease that has another id, has no parent itself, and is not renewed by pings")
-	case registry.OverOwnerLimit:
+	case core.OverOwnerLimit:
 		detail := fmt.Sprintf("the owner of %q has too many leases (owner-leases, for tickets) or %d devices: end some of them", r.ID, registry.MaxDevices)
 		return WithSubcode(wire.SubcodeOwnerLeases, wire.NewProblem(wire.CodeQuotaExceeded, detail))
-	case registry.TooMuchMeta:
+	case core.TooMuchMeta:
 		return Invalid("merge_meta", "merge_meta: the lease would have more than %d pairs: remove some with null", registry.MaxMetaPairs)
-	case registry.Busy:
+	case core.Busy:
 		return fmt.Errorf("%w: too many messages, statuses or bans are being written at once", backend.ErrOverloaded)
-	case registry.BeyondEnd:
+	case core.BeyondEnd:
 		return Invalid("up_to", "up_to: no message with that offset has been sent to %q yet", r.ID)
 	}
 	return fmt.Errorf("a client's request was refused with code %d", r.Code)
@@ -136,22 +137,22 @@ func NoMessage(ns, id string) error {
 }
 
 // BeatCode returns the problem code for the refusal of a beat, or of a registration in a batch.
-func BeatCode(code registry.Code) wire.Code {
+func BeatCode(code core.Code) wire.Code {
 	switch code {
-	case registry.NotFound:
+	case core.NotFound:
 		return wire.CodeLeaseNotFound
-	case registry.Superseded:
+	case core.Superseded:
 		return wire.CodeSuperseded
-	case registry.StaleSequence:
+	case core.StaleSequence:
 		return wire.CodeStaleSequence
-	case registry.Ended:
+	case core.Ended:
 		return wire.CodeLeaseEnded
-	case registry.Taken:
+	case core.Taken:
 		return wire.CodeIDTaken
-	case registry.OverQuota, registry.OverOwnerLimit:
+	case core.OverQuota, core.OverOwnerLimit:
 		return wire.CodeQuotaExceeded
 	}
-	return wire.CodeInvalidRequest // registry.Jump, registry.NeedsPing
+	return wire.CodeInvalidRequest // core.Jump, core.NeedsPing
 }
 
 // TooManyNamespaces returns the refusal of a lease or message that would open one namespace too many.

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // UUID returns the text of a message id.
@@ -21,7 +22,7 @@ func Sent(result *registry.Result) wire.Sent {
 	return wire.Sent{
 		ID:        UUID(m.ID),
 		Offset:    m.Offset,
-		Duplicate: result.Code == registry.Duplicate,
+		Duplicate: result.Code == core.Duplicate,
 		State:     m.State.String(),
 		Revision:  result.Revision,
 	}
@@ -33,7 +34,7 @@ func Delivered(id registry.MessageID, result *registry.Result) wire.Delivered {
 		ID:         UUID(id),
 		Recipients: result.Fanout.Recipients,
 		Skipped:    result.Fanout.Skipped,
-		Duplicate:  result.Code == registry.Duplicate,
+		Duplicate:  result.Code == core.Duplicate,
 		Revision:   result.Revision,
 	}
 }

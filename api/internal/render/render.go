@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -235,7 +236,7 @@ func Renewed(id string, epoch, seq uint64, result *registry.BeatResult, revision
 		ExpiresInMS:      int64(result.RemainingMS),
 		HeartbeatEveryMS: int64(result.TTL) / heartbeatEvery,
 		Pending:          int(result.Pending),
-		Duplicate:        result.Code == registry.Duplicate,
+		Duplicate:        result.Code == core.Duplicate,
 		Revision:         revision,
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // Bans serves the routes of kicks and bans.
@@ -65,9 +66,9 @@ func (s *Bans) commit(ctx context.Context, r *exchange.Request, c *registry.PutB
 	result, err := s.Commit(ctx, c)
 	switch {
 	case err != nil:
-	case result.Code == registry.NotFound:
+	case result.Code == core.NotFound:
 		err = wire.NewProblem(wire.CodeNotFound, fmt.Sprintf("namespace %s has no ban with the owner %q and the room %q", r.NS, c.Ban.Owner, c.Ban.Room))
-	case result.Code == registry.OverQuota:
+	case result.Code == core.OverQuota:
 		err = wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf("an owner has at most %d bans and kicks, a namespace %d and a cluster %d: "+
 			"lift the bans that are not needed; like kicks, they count for another hour", registry.MaxOwnerBans, registry.MaxNamespaceBans, registry.MaxBans))
 	default:

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // GetDrains lists the kept drains.
@@ -43,7 +44,7 @@ func (s *Incidents) PutDrain(ctx context.Context, r *exchange.Request) (exchange
 
 	var l registry.Lease
 	s.Node.View(func(replica *registry.Replica, _ time.Duration) { l, _ = replica.Lease(r.NS, r.ID) })
-	if !l.Spec.ObeysKeptDrain(registry.LatestRules) {
+	if !l.Spec.ObeysKeptDrain(core.LatestRules) {
 		return exchange.Response{}, problem.Invalid("id", "%s is a job or contends for a lock, so it gets no traffic: pause the job, or stop the program", r.ID)
 	}
 

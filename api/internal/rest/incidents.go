@@ -21,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/mailwatch"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // Incidents serves the routes of incidents, silences, expectations and kept drains.
@@ -196,16 +197,16 @@ func (s *Incidents) commit(ctx context.Context, c *registry.WriteIncidents, what
 
 // rehearse returns the refusal that commit would return now, and writes nothing.
 func (s *Incidents) rehearse(c *registry.WriteIncidents, what string) error {
-	var code registry.Code
+	var code core.Code
 	s.Node.View(func(r *registry.Replica, _ time.Duration) { code = r.CheckIncidents(c) })
 	return refusalOf(c, code, what)
 }
 
-func refusalOf(c *registry.WriteIncidents, code registry.Code, what string) error {
+func refusalOf(c *registry.WriteIncidents, code core.Code, what string) error {
 	switch code {
-	case registry.OK:
+	case core.OK:
 		return nil
-	case registry.OverQuota:
+	case core.OverQuota:
 		return wire.NewProblem(wire.CodeQuotaExceeded,
 			fmt.Sprintf("a namespace has at most %d %s, and a cluster %d: delete those that are not needed", c.LimitPerNS, what, c.Limit))
 	default:

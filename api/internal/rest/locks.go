@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // Locks serves the routes that read locks. Contenders join and leave through the lease routes.
@@ -34,14 +35,14 @@ func (s *Locks) GetTurn(ctx context.Context, r *exchange.Request) (exchange.Resp
 	var turn registry.Result
 	look := func(context.Context) (bool, uint64) {
 		r.View(func(replica *registry.Replica, _ time.Duration) { turn = replica.Turn(r.NS, r.ID, epoch) })
-		return turn.Code != registry.Locked, 0
+		return turn.Code != core.Locked, 0
 	}
 	if done, _ := look(ctx); done && r.Reading.Level != backend.Linearizable {
 		if err := r.Confirm(); err != nil {
 			return exchange.Response{}, err
 		}
 	}
-	err := longPoll(ctx, s.Service, r, registry.Identity{NS: r.NS, ID: r.ID}, wait, look)
+	err := longPoll(ctx, s.Service, r, core.Identity{NS: r.NS, ID: r.ID}, wait, look)
 	if err != nil {
 		return exchange.Response{}, err
 	}
@@ -59,7 +60,7 @@ func (s *Locks) GetLock(ctx context.Context, r *exchange.Request) (exchange.Resp
 	key := lockname.Key(r.ID)
 	var err error
 	if wait > 0 {
-		err = longPoll(ctx, s.Service, r, registry.Identity{NS: r.NS, ID: key}, wait, func(context.Context) (changed bool, _ uint64) {
+		err = longPoll(ctx, s.Service, r, core.Identity{NS: r.NS, ID: key}, wait, func(context.Context) (changed bool, _ uint64) {
 			r.View(func(replica *registry.Replica, _ time.Duration) {
 				changed = replica.Lock(r.NS, key, 0).Version != known
 			})

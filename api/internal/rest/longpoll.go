@@ -9,7 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -19,7 +19,7 @@ type pollFunc func(ctx context.Context) (done bool, dueMS uint64)
 
 // longPoll calls look until it is done or the wait is over: once at first, and again whenever the
 // hub reports a change of the mailbox, lock or contender that is named subject.
-func longPoll(ctx context.Context, s *ops.Service, r *exchange.Request, subject registry.Identity, wait time.Duration, look pollFunc) error {
+func longPoll(ctx context.Context, s *ops.Service, r *exchange.Request, subject core.Identity, wait time.Duration, look pollFunc) error {
 	if done, _ := look(ctx); done || wait == 0 {
 		return nil
 	}

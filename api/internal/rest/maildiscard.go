@@ -5,7 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // PostDiscard deletes dead letters.
@@ -15,7 +15,7 @@ func (s *Mail) PostDiscard(ctx context.Context, r *exchange.Request) (exchange.R
 	if err := f.Done(); err != nil {
 		return exchange.Response{}, err
 	}
-	if err := s.RequireRules(ctx, registry.ReliableMailRules, "ids"); err != nil {
+	if err := s.RequireRules(ctx, core.ReliableMailRules, "ids"); err != nil {
 		return exchange.Response{}, err
 	}
 

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // GetMailbox counts what is in a mailbox.
@@ -53,7 +54,7 @@ func (s *Mail) GetMessage(_ context.Context, r *exchange.Request) (exchange.Resp
 
 // GetMessages returns the pending messages of a mailbox. With wait_ms it waits for one.
 func (s *Mail) GetMessages(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	q := mailQuery{box: registry.Identity{NS: r.NS, ID: r.ID}}
+	q := mailQuery{box: core.Identity{NS: r.NS, ID: r.ID}}
 	q.after, q.limit, q.wait = r.Query.Integer(params.After, 0, wire.Unknown, 0), r.Query.Limit(), r.Query.Wait(0)
 	delivers := !r.Query.Yes(params.Peek) && r.HTTP.Method != http.MethodHead
 	if err := r.Query.Err(); err != nil {
@@ -108,7 +109,7 @@ const pageTries = 10
 
 // mailQuery is the decoded query of a request for messages.
 type mailQuery struct {
-	box   registry.Identity
+	box   core.Identity
 	after uint64
 	limit int
 	bytes int // see wire.HeaderPageBytes
@@ -131,7 +132,7 @@ func (s *Mail) GetDeadLetters(_ context.Context, r *exchange.Request) (exchange.
 	if r.IsUnchanged(tag) {
 		return exchange.Response{Status: http.StatusNotModified}, nil
 	}
-	letters, err := s.ReadMessages(registry.Identity{NS: r.NS, ID: r.ID}, dead)
+	letters, err := s.ReadMessages(core.Identity{NS: r.NS, ID: r.ID}, dead)
 	body := render.DeadPage{Messages: letters}
 	if more {
 		next := strconv.FormatUint(dead[len(dead)-1].Offset, 10)

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // mailUsage has the largest senders and recipients of each namespace, in one order for all namespaces.
@@ -20,10 +21,10 @@ type mailUsage struct{ senders, recipients []registry.MailUsage }
 
 func scanMailUsage(node backend.Node) (all mailUsage, pause time.Duration) {
 	positions := scanReplica(node, (*registry.Replica).ScanSenders, func(u *registry.MailUsage) { all.senders = append(all.senders, *u) })
-	owners := make(map[registry.Identity]int) // indexes of all.recipients
+	owners := make(map[core.Identity]int) // indexes of all.recipients
 	positions += scanReplica(node, (*registry.Replica).ScanRecipients, func(u *registry.MailUsage) {
 		if u.IsOwner {
-			name := registry.Identity{NS: u.NS, ID: u.Name}
+			name := core.Identity{NS: u.NS, ID: u.Name}
 			if i, known := owners[name]; known {
 				all.recipients[i].Messages += u.Messages
 				all.recipients[i].Bytes += u.Bytes

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // GetWaiting lists the messages that wait for an owner.
@@ -53,7 +54,7 @@ func (s *Mail) listWaiting(r *exchange.Request, listName, mailbox string, list m
 	if more {
 		page.NextCursor = p.nextCursor(r, strconv.FormatUint(waiting[fit-1].Offset, 10))
 	}
-	page.Messages, err = s.ReadMessages(registry.Identity{NS: r.NS, ID: mailbox}, waiting)
+	page.Messages, err = s.ReadMessages(core.Identity{NS: r.NS, ID: mailbox}, waiting)
 	return exchange.OK(page), err
 }
 
@@ -67,7 +68,7 @@ func tagWaiting(tag *params.ETag, m *registry.Message) {
 
 // GetOwnerMessage returns the state of a message to an owner, and the message while it waits.
 func (s *Mail) GetOwnerMessage(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	var box registry.Identity
+	var box core.Identity
 	var m registry.Message
 	var known bool
 	r.View(func(replica *registry.Replica, mono time.Duration) {
@@ -98,7 +99,7 @@ func (s *Mail) GetOwnerMessage(ctx context.Context, r *exchange.Request) (exchan
 // DeleteOwnerMessage cancels a message to an owner. Repeating it gives the same state.
 func (s *Mail) DeleteOwnerMessage(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	result, err := s.Commit(ctx, &registry.DeleteMail{NS: r.NS, Owner: r.ID, Message: new(r.Message)})
-	if err == nil && result.Code == registry.NoMessage {
+	if err == nil && result.Code == core.NoMessage {
 		err = noOwnerMessage(r)
 	} else if err == nil {
 		err = problem.OfResult(&result, r.NS, r.ID, 0)

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // DeleteOwner forgets an offline owner and its mail. For an unknown owner it deletes only the mail, if any.
@@ -26,9 +27,9 @@ func (s *Mail) DeleteOwner(ctx context.Context, r *exchange.Request) (exchange.R
 
 	done := wire.Forgotten{Owner: r.ID}
 	if err == nil {
-		done.Forgotten = result.Code == registry.OK && result.Mail.Pending == 0
+		done.Forgotten = result.Code == core.OK && result.Mail.Pending == 0
 		done.Deleted, done.Remaining, done.Revision = result.Mail.Acked, result.Mail.Pending, result.Revision
-	} else if result.Code == registry.Taken {
+	} else if result.Code == core.Taken {
 		err = ownerIsOnline(r.ID, &result)
 	}
 	r.Audit("owner_forget", err, "ns", r.NS, "subject", r.ID, "deleted", done.Deleted)

@@ -15,7 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/calendar"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/job"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // GetSilences lists the silences that are in force, one for each match and name, or all with the planned ones.
@@ -82,7 +82,7 @@ func (s *Incidents) DeleteSilence(ctx context.Context, r *exchange.Request) (exc
 			resumeAt = 0
 		}
 		result, err := s.Commit(ctx, stored.Unsilence(list, resumeAt))
-		if err != nil || result.Code != registry.Superseded {
+		if err != nil || result.Code != core.Superseded {
 			r.Audit("silence_end", err, auditSilence(named)...)
 			return exchange.OK(slices.MaxFunc(list, func(a, b wire.Silence) int { return cmp.Compare(a.Until, b.Until) })), err
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // TicketKeys serves the routes of the keys that verify tickets.
@@ -41,7 +42,7 @@ func (s *TicketKeys) PostKey(ctx context.Context, r *exchange.Request) (exchange
 	}
 	code, err := s.commit(ctx, &registry.AddTicketKey{Key: k}, &k)
 	r.Audit("ticket_key_add", err, "ns", k.NS, "subject", k.ID, "algorithm", k.Algorithm)
-	return exchange.Response{Status: exchange.GrantStatus(code == registry.OK), Body: showKey(&k)}, err
+	return exchange.Response{Status: exchange.GrantStatus(code == core.OK), Body: showKey(&k)}, err
 }
 
 // admitKey refuses a key that is not stored yet, if this node takes no new ones.
@@ -90,7 +91,7 @@ func (s *TicketKeys) DeleteKey(ctx context.Context, r *exchange.Request) (exchan
 	s.Node.View(func(replica *registry.Replica, _ time.Duration) { all = replica.AllTicketKeys() })
 	i := slices.IndexFunc(all, func(k registry.TicketKey) bool { return k.ID == r.ID && r.Caller.CoversNamespace(k.NS) })
 	if i < 0 {
-		return exchange.Response{}, keyCommandError(registry.NotFound, &registry.TicketKey{ID: r.ID})
+		return exchange.Response{}, keyCommandError(core.NotFound, &registry.TicketKey{ID: r.ID})
 	}
 	k := all[i]
 	_, err := s.commit(ctx, &registry.RevokeTicketKey{NS: k.NS, ID: k.ID}, &k)
@@ -100,7 +101,7 @@ func (s *TicketKeys) DeleteKey(ctx context.Context, r *exchange.Request) (exchan
 
 // commit commits a command about a key, returns its refusal as an error, and updates k from the
 // replica.
-func (s *TicketKeys) commit(ctx context.Context, cmd registry.Command, k *registry.TicketKey) (registry.Code, error) {
+func (s *TicketKeys) commit(ctx context.Context, cmd registry.Command, k *registry.TicketKey) (core.Code, error) {
 	result, err := s.Commit(ctx, cmd)
 	if err != nil {
 		return result.Code, err
@@ -114,15 +115,15 @@ func (s *TicketKeys) commit(ctx context.Context, cmd registry.Command, k *regist
 }
 
 // keyCommandError returns the error for the result of a command about a key, or nil.
-func keyCommandError(code registry.Code, k *registry.TicketKey) error {
+func keyCommandError(code core.Code, k *registry.TicketKey) error {
 	switch code {
-	case registry.OK, registry.Duplicate:
+	case core.OK, core.Duplicate:
 		return nil
-	case registry.NotFound:
+	case core.NotFound:
 		return wire.NewProblem(wire.CodeNotFound, fmt.Sprintf("no ticket key has the id %q: rollcall ticket-key list shows the ids", k.ID))
-	case registry.Ended:
+	case core.Ended:
 		return problem.Invalid(fieldPublicKey, "this is key %s, which was revoked and cannot be registered again: make a new key pair", k.ID)
-	case registry.TooManyTokens:
+	case core.TooManyTokens:
 		return problem.Invalid(fieldPublicKey, "a namespace has at most %d active ticket keys, and a cluster %d: revoke one that is not needed",
 			registry.MaxActiveTicketKeys, registry.MaxTicketKeys)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // fieldTokens is the field of a problem that the node or the cluster has with tokens as such.
@@ -30,7 +31,7 @@ func (s *Admin) PostToken(ctx context.Context, r *exchange.Request) (exchange.Re
 		return exchange.Response{}, err
 	}
 	if t.Role == wire.RoleDevice {
-		if err := s.RequireRules(ctx, registry.DeviceTokenRules, "role"); err != nil {
+		if err := s.RequireRules(ctx, core.DeviceTokenRules, "role"); err != nil {
 			return exchange.Response{}, err
 		}
 	}
@@ -82,7 +83,7 @@ func (s *Admin) DeleteToken(ctx context.Context, r *exchange.Request) (exchange.
 		return exchange.Response{}, err
 	}
 	if strings.HasPrefix(r.ID, access.PingKeyIDPrefix) {
-		return exchange.Response{}, tokenCommandError(registry.NotFound, r.ID)
+		return exchange.Response{}, tokenCommandError(core.NotFound, r.ID)
 	}
 	cmd := &registry.RevokeToken{ID: r.ID}
 	if cmd.ID == wire.FirstTokenID {
@@ -99,7 +100,7 @@ func (s *Admin) DeleteToken(ctx context.Context, r *exchange.Request) (exchange.
 	})
 	i := slices.IndexFunc(all, func(t registry.Token) bool { return t.ID == cmd.ID })
 	if i < 0 { // it has given way to a new token already
-		return exchange.Response{}, tokenCommandError(registry.NotFound, cmd.ID)
+		return exchange.Response{}, tokenCommandError(core.NotFound, cmd.ID)
 	}
 	t := all[i]
 	shown := render.Token(&t, time.Now())
@@ -157,16 +158,16 @@ func (s *Admin) commitToken(ctx context.Context, cmd registry.Command, id string
 }
 
 // tokenCommandError returns the error for the result of a command about a token, or nil.
-func tokenCommandError(code registry.Code, id string) error {
+func tokenCommandError(code core.Code, id string) error {
 	switch code {
-	case registry.OK, registry.Duplicate:
+	case core.OK, core.Duplicate:
 		return nil
-	case registry.NotFound:
+	case core.NotFound:
 		return wire.NewProblem(wire.CodeNotFound, fmt.Sprintf("no token has the id %q: rollcall token list shows the ids", id))
-	case registry.NoOtherAdmin:
+	case core.NoOtherAdmin:
 		return problem.Invalid("id", "the first token is the only one that can create tokens: "+
 			"create another with rollcall token create --role admin, without --ns, --id and --service, before you revoke it")
-	case registry.TooManyTokens:
+	case core.TooManyTokens:
 		return problem.Invalid(fieldTokens, "the cluster has %d valid tokens, which is the limit: revoke one that is not needed", registry.MaxTokens)
 	}
 	return fmt.Errorf("the command for token %s was refused with code %d", id, code)

@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // Caller says what the sender of a request may see.
@@ -93,16 +94,16 @@ type finder struct {
 
 	top         *scan.Top[hit]
 	total       int
-	services    map[registry.Identity]bool // those that matched
-	lastService registry.Identity          // that was graded
-	spec        registry.Spec              // memory to reuse
+	services    map[core.Identity]bool // those that matched
+	lastService core.Identity          // that was graded
+	spec        registry.Spec          // memory to reuse
 }
 
 // Find returns the best matches. A lease is listed once, for its best match.
 func Find(s *scan.Scan, q *Query) wire.Matches {
 	f := &finder{
 		Query: q, words: newNeedle(q.Text), name: newNeedle(strings.ReplaceAll(q.Text, " ", "+")), endpoint: parseEndpoint(q.Text),
-		top: scan.NewTop(0, q.Limit, compareHits), services: make(map[registry.Identity]bool),
+		top: scan.NewTop(0, q.Limit, compareHits), services: make(map[core.Identity]bool),
 	}
 	selected := registry.Selection{NS: q.NS}
 	if q.Everywhere {
@@ -142,7 +143,7 @@ func (f *finder) visitLease(b *registry.Brief) {
 	if !f.covers(b.NS) {
 		return
 	}
-	f.visitService(registry.Identity{NS: b.NS, ID: b.Service})
+	f.visitService(core.Identity{NS: b.NS, ID: b.Service})
 	g, k, text := f.gradeLease(b)
 	f.add(g, k, text, b)
 }
@@ -152,7 +153,7 @@ func (f *finder) wantsEnd(b *registry.Brief) bool {
 	if !f.covers(b.NS) {
 		return false
 	}
-	f.visitService(registry.Identity{NS: b.NS, ID: b.Service})
+	f.visitService(core.Identity{NS: b.NS, ID: b.Service})
 	g, _, _ := f.gradeLease(b)
 	return g != none
 }
@@ -188,7 +189,7 @@ func (f *finder) gradeLease(b *registry.Brief) (best grade, k kind, text string)
 	return best, k, text
 }
 
-func (f *finder) visitService(name registry.Identity) {
+func (f *finder) visitService(name core.Identity) {
 	if name == f.lastService {
 		return
 	}
@@ -202,12 +203,12 @@ func (f *finder) visitService(name registry.Identity) {
 // findLocks searches the locks of a namespace, or with "" those of all.
 func (f *finder) findLocks(s *scan.Scan, ns string) {
 	type namedLock struct {
-		registry.Identity
+		core.Identity
 		name string
 	}
 
-	var keys []registry.Identity
-	after := registry.Identity{NS: ns}
+	var keys []core.Identity
+	after := core.Identity{NS: ns}
 	scan.Each(s, func(r *registry.Replica, _ time.Duration, found []namedLock) ([]namedLock, bool) {
 		if keys = r.ScanLockNames(after, keys[:0]); len(keys) == 0 {
 			return found, false

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const (
@@ -113,7 +114,7 @@ func (d *departures) commit(s *Server, who access.Caller, leave *registry.LeaveI
 	for range departureAttempts {
 		if !backoff.Sleep(d.ctx, delay) || d.attempt(func(ctx context.Context) error {
 			result, err := s.Commit(ctx, leave)
-			if err == nil && result.Code == registry.OK && hadAddress(result.Certificate) {
+			if err == nil && result.Code == core.OK && hadAddress(result.Certificate) {
 				// A heartbeat is enough to tie another holder's instance to a session.
 				s.Access.AuditLease(who, "leave", leave.Leave.NS, leave.Leave.ID, leave.Leave.Epoch, nil)
 			}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // The cluster takes a holder for killed unless it refuses a request of that holder after a takeover. A client that
@@ -37,7 +38,7 @@ func (c *session) vouchForLost(lost []endedLease) {
 }
 
 // vouchForReplaced is vouchForLost for a lease that the session has taken over from itself.
-func (c *session) vouchForReplaced(id registry.Identity, epoch uint64) {
+func (c *session) vouchForReplaced(id core.Identity, epoch uint64) {
 	c.vouchForLost([]endedLease{{id: id, epoch: epoch, certificate: c.server.CertificateOf(epoch)}})
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // renewLease begins to renew one lease. It is the hot path: the node calls BeatDone
@@ -68,7 +69,7 @@ func (c *session) BeatDone(token uint64, r registry.BeatResult, revision uint64,
 	c.mu.Lock()
 	q := c.calls.finish(token, false)
 	// After an error the client may renew with the same seq elsewhere, which must prevent a leave on close.
-	if err == nil && (r.Code == registry.OK || r.Code == registry.Duplicate) {
+	if err == nil && (r.Code == core.OK || r.Code == core.Duplicate) {
 		c.leases.noteSeq(q.beat.Epoch, q.beat.Seq)
 	}
 	c.mu.Unlock()
@@ -111,7 +112,7 @@ func (c *session) answerRenewed(q *call, r *registry.BeatResult, revision uint64
 	defer c.mu.Unlock()
 	c.queueFrameLocked(c.format.opcode, payload, q.weight)
 	if c.leases.byEpoch[q.beat.Epoch] == nil && c.closing == nil {
-		epoch, seq, id := q.beat.Epoch, q.beat.Seq, registry.Identity{NS: q.ns, ID: q.id}
+		epoch, seq, id := q.beat.Epoch, q.beat.Seq, core.Identity{NS: q.ns, ID: q.id}
 		c.writerTasks = append(c.writerTasks, func() { c.leases.claim(epoch, seq, id) })
 	}
 }

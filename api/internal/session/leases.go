@@ -6,6 +6,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -18,14 +19,14 @@ type ownedLeases struct {
 	byEpoch map[uint64]*heldLease
 	// mailboxes has, for each id, the newest lease of it that the session owns. The
 	// session pushes the mail of these.
-	mailboxes    map[registry.Identity]*heldLease
+	mailboxes    map[core.Identity]*heldLease
 	dirty        []*heldLease    // leases whose mailbox may have messages to push
 	opened       []*heldLease    // leases whose mailbox was opened or got credit since the last takePending
 	ended        []endedLease    // leases that have ended since the last takePending
 	mailListener *watch.Listener // for mailboxes; nil before the session's first lease
 	// readEpochs has the epoch under which the session last read a mailbox, for ids that
 	// are not in mailboxes; see raiseReadEpoch.
-	readEpochs map[registry.Identity]uint64
+	readEpochs map[core.Identity]uint64
 
 	// takenOver has leases, by epoch, that another session took by renewing them. Two
 	// programs may share one epoch, such as a browser tab and its duplicate, and then take
@@ -59,7 +60,7 @@ type heldLease struct {
 
 // endedLease is a lease whose end the client must be told.
 type endedLease struct {
-	id          registry.Identity
+	id          core.Identity
 	epoch       uint64
 	certificate *registry.Certificate // nil if it is no longer kept
 }
@@ -84,7 +85,7 @@ func (o *ownedLeases) checkCapacity(more int) error {
 
 // claim makes the session the owner of a live lease that it has renewed. At a
 // limit the lease stays with its former owner, if it has one.
-func (o *ownedLeases) claim(epoch, seq uint64, id registry.Identity) {
+func (o *ownedLeases) claim(epoch, seq uint64, id core.Identity) {
 	if o.checkLimits() == nil && o.add(epoch, id) {
 		o.becomeOwner(epoch)
 	}
@@ -103,14 +104,14 @@ func (o *ownedLeases) has(epoch uint64) bool {
 // add adds a lease to the session. It returns false if the session has the lease
 // already, has too many, or is closing. Requests of the client find the lease from now
 // on, but its mail and its end are pushed only after becomeOwner.
-func (o *ownedLeases) add(epoch uint64, id registry.Identity) bool {
+func (o *ownedLeases) add(epoch uint64, id core.Identity) bool {
 	o.session.mu.Lock()
 	defer o.session.mu.Unlock()
 	if o.session.closing != nil || o.byEpoch[epoch] != nil || len(o.byEpoch) >= wire.MaxSessionLeases {
 		return false
 	}
 	if o.byEpoch == nil {
-		o.byEpoch, o.mailboxes = make(map[uint64]*heldLease), make(map[registry.Identity]*heldLease)
+		o.byEpoch, o.mailboxes = make(map[uint64]*heldLease), make(map[core.Identity]*heldLease)
 		o.mailListener = o.session.server.Node.Hub().ListenFunc(o.session.wakeForMail)
 	}
 	l := o.takenOver[epoch]
@@ -234,7 +235,7 @@ func (o *ownedLeases) noteEnd(epoch uint64, certificate *registry.Certificate) {
 }
 
 // queueLost queues a lost frame for a lease that has ended. The caller holds mu.
-func (o *ownedLeases) queueLost(epoch uint64, id registry.Identity, certificate *registry.Certificate) {
+func (o *ownedLeases) queueLost(epoch uint64, id core.Identity, certificate *registry.Certificate) {
 	o.remove(epoch)
 	o.ended = append(o.ended, endedLease{id, epoch, certificate})
 	o.session.wakeWriter(wakeFrames)
@@ -243,7 +244,7 @@ func (o *ownedLeases) queueLost(epoch uint64, id registry.Identity, certificate 
 // expectTakeover is called before a request registers an id again, which ends the id's
 // current lease. It returns the epoch of that lease if the session owns it, or else 0.
 // A call of requestDone must follow.
-func (o *ownedLeases) expectTakeover(id registry.Identity) (epoch uint64) {
+func (o *ownedLeases) expectTakeover(id core.Identity) (epoch uint64) {
 	o.session.mu.Lock()
 	defer o.session.mu.Unlock()
 	if l := o.mailboxes[id]; l != nil {
@@ -288,18 +289,18 @@ const maxReadEpochs = wire.MaxSessionLeases
 // raiseReadEpoch records the epoch under which the session reads a mailbox that is not
 // in mailboxes yet, or read one that no longer is. An ack or nack without an epoch
 // carries it. So when a newer lease has the id, acks of the former reader are refused.
-func (o *ownedLeases) raiseReadEpoch(id registry.Identity, epoch uint64) {
+func (o *ownedLeases) raiseReadEpoch(id core.Identity, epoch uint64) {
 	switch {
 	case o.readEpochs[id] > epoch:
 		return
 	case o.readEpochs == nil || len(o.readEpochs) >= maxReadEpochs:
-		o.readEpochs = make(map[registry.Identity]uint64)
+		o.readEpochs = make(map[core.Identity]uint64)
 	}
 	o.readEpochs[id] = epoch
 }
 
 // noteReadEpoch is raiseReadEpoch for a lease whose mailbox the session will open.
-func (o *ownedLeases) noteReadEpoch(id registry.Identity, epoch uint64) {
+func (o *ownedLeases) noteReadEpoch(id core.Identity, epoch uint64) {
 	o.session.mu.Lock()
 	defer o.session.mu.Unlock()
 	if o.session.closing == nil {
@@ -309,7 +310,7 @@ func (o *ownedLeases) noteReadEpoch(id registry.Identity, epoch uint64) {
 
 // readEpoch returns the epoch for an ack or nack that names none: the one under which
 // this session last read the mailbox, or 0 if it never did.
-func (o *ownedLeases) readEpoch(id registry.Identity) uint64 {
+func (o *ownedLeases) readEpoch(id core.Identity) uint64 {
 	o.session.mu.Lock()
 	defer o.session.mu.Unlock()
 	epoch := o.readEpochs[id]
@@ -329,7 +330,7 @@ func (o *ownedLeases) claimRenewed(beats registry.Beats, results []registry.Beat
 			o.claim(epoch, seq, id)
 		} else if ended := o.session.server.CertificateOf(epoch); ended != nil {
 			o.session.mu.Lock()
-			o.queueLost(epoch, registry.Identity{NS: ended.NS, ID: ended.ID}, ended)
+			o.queueLost(epoch, core.Identity{NS: ended.NS, ID: ended.ID}, ended)
 			o.session.mu.Unlock()
 		}
 	}
@@ -342,7 +343,7 @@ func (o *ownedLeases) noteRenewed(beats registry.Beats, results []registry.BeatR
 	defer o.session.mu.Unlock()
 	for i := range results {
 		epoch, seq := beats.At(i)
-		switch renewed := results[i].Code == registry.OK || results[i].Code == registry.Duplicate; {
+		switch renewed := results[i].Code == core.OK || results[i].Code == core.Duplicate; {
 		case renewed && o.byEpoch[epoch] == nil:
 			unowned = unowned.Append(epoch, seq)
 		case renewed:

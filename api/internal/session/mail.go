@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // mailPageSize is how many messages of one mailbox are read at once.
@@ -259,7 +260,7 @@ const goSDKUserAgent = "rollcall-go"
 //
 // A push to the Go SDK does not count. The SDK discards it unless an inbox runs, and an inbox
 // acknowledges by id, so a program that uses up_to has not seen it.
-func (w *writer) recordRedelivery(box registry.Identity, messages []registry.Message) {
+func (w *writer) recordRedelivery(box core.Identity, messages []registry.Message) {
 	if len(messages) == 0 || w.isGoSDK {
 		return
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // operation is an operation that clients can request on a session.
@@ -323,7 +324,7 @@ func (c *session) sendMessage(ctx context.Context, q *call, f *params.Members) (
 }
 
 func (c *session) ackMessages(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
-	box := registry.Identity{NS: q.ns, ID: f.LeaseID("id")}
+	box := core.Identity{NS: q.ns, ID: f.LeaseID("id")}
 	acked, err := c.server.AckMessages(ctx, box.NS, box.ID, c.leases.readEpoch(box), f)
 	c.leases.creditAcks(box, acked.Acked)
 	return acked, nil, err
@@ -331,7 +332,7 @@ func (c *session) ackMessages(ctx context.Context, q *call, f *params.Members) (
 
 func (c *session) nackMessages(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
 	id := f.LeaseID("id")
-	nacked, err := c.server.NackMessages(ctx, q.ns, id, c.leases.readEpoch(registry.Identity{NS: q.ns, ID: id}), f)
+	nacked, err := c.server.NackMessages(ctx, q.ns, id, c.leases.readEpoch(core.Identity{NS: q.ns, ID: id}), f)
 	return nacked, nil, err
 }
 
@@ -340,7 +341,7 @@ func (c *session) registerLease(ctx context.Context, q *call, f *params.Members)
 	lease := takeNewLease(f, q.ns)
 	lease.Who, lease.From = c.caller, c.from
 	lease.Admit = c.leases.checkLimits
-	id := registry.Identity{NS: lease.NS, ID: lease.ID}
+	id := core.Identity{NS: lease.NS, ID: lease.ID}
 	replaced := c.leases.expectTakeover(id)
 	granted, _, err := c.server.RegisterLease(ctx, lease, f)
 	c.leases.requestDone(replaced, err == nil && granted.ReplacedEpoch == replaced)
@@ -381,7 +382,7 @@ func (c *session) joinRooms(ctx context.Context, q *call, f *params.Members) (an
 	}
 	device.Who, device.From = c.caller, c.from
 	device.Admit = func() error { return c.leases.checkCapacity(leases) }
-	replaced := c.leases.expectTakeover(registry.Identity{NS: q.ns, ID: device.ID})
+	replaced := c.leases.expectTakeover(core.Identity{NS: q.ns, ID: device.ID})
 	joined, err := c.server.Join(ctx, device, f, func(err error) wire.Code { return c.problemFor(err, q.op).Code })
 	c.leases.requestDone(replaced, err == nil && joined.ReplacedEpoch == replaced)
 	if err != nil {
@@ -394,7 +395,7 @@ func (c *session) joinRooms(ctx context.Context, q *call, f *params.Members) (an
 func (c *session) addGranted(ns string, leases []wire.RegisteredLease) func() {
 	var added []uint64
 	for _, l := range leases {
-		if id := (registry.Identity{NS: ns, ID: l.ID}); l.Code == "" && c.leases.checkLimits() == nil {
+		if id := (core.Identity{NS: ns, ID: l.ID}); l.Code == "" && c.leases.checkLimits() == nil {
 			c.leases.noteReadEpoch(id, l.Epoch)
 			c.leases.add(l.Epoch, id)
 			added = append(added, l.Epoch)
@@ -437,7 +438,7 @@ func (c *session) leaveLease(ctx context.Context, q *call, f *params.Members) (a
 	// The session may have renewed the lease a moment ago and not own it yet: ownership
 	// follows on the writer. Add it now, so that the end of the lease is not reported as
 	// lost.
-	added := c.leases.add(epoch, registry.Identity{NS: q.ns, ID: id})
+	added := c.leases.add(epoch, core.Identity{NS: q.ns, ID: id})
 	c.leases.expectEnd(epoch)
 	certificate, err := c.server.LeaveLease(ctx, c.caller, registry.Leave{NS: q.ns, ID: id, Epoch: epoch, Failed: failed, Reason: reason})
 	c.leases.requestDone(epoch, err == nil)

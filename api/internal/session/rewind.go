@@ -6,14 +6,14 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/params"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // rewind is a request to push a mailbox again from its oldest message. A client sends it when it
 // has forgotten the messages behind a failed one. The response separates the old pushes from the new.
 type rewind struct {
 	call *call
-	box  registry.Identity
+	box  core.Identity
 }
 
 // beginRewind leaves a rewind to the writer. The request keeps its weight until it has a response.
@@ -22,7 +22,7 @@ func (c *session) beginRewind(q *call, op access.Operation, f *params.Members) {
 		return
 	}
 
-	box := registry.Identity{NS: q.ns, ID: f.LeaseID("id")}
+	box := core.Identity{NS: q.ns, ID: f.LeaseID("id")}
 	if err := f.Done(); err != nil {
 		c.sendError(q, err)
 		return
@@ -45,7 +45,7 @@ func (w *writer) answerRewinds() {
 
 // rewindMailbox resets the session's place in a mailbox. That includes the place of a lease that
 // another session has taken over, because this session may get the lease back.
-func (w *writer) rewindMailbox(box registry.Identity) {
+func (w *writer) rewindMailbox(box core.Identity) {
 	epoch := w.leases.readEpoch(box)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -110,7 +110,7 @@ func (w *writer) takeCredit(lease *heldLease, dueMS uint64) bool {
 }
 
 // creditAcks raises the credit of a mailbox that was rewound.
-func (o *ownedLeases) creditAcks(box registry.Identity, acked int) {
+func (o *ownedLeases) creditAcks(box core.Identity, acked int) {
 	o.session.mu.Lock()
 	defer o.session.mu.Unlock()
 

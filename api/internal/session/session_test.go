@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/snapshot"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -39,7 +40,7 @@ func newHollow(t testing.TB) *Server { return newServer(t, leaderless{backendtes
 // TestEndedLeaseIsReportedOnce checks a lease that ends while a request of the session
 // may have ended it. The client is told once: in the answer, or with a lost frame.
 func TestEndedLeaseIsReportedOnce(t *testing.T) {
-	id := registry.Identity{NS: "default", ID: "a"}
+	id := core.Identity{NS: "default", ID: "a"}
 	certificate := &registry.Certificate{Epoch: 7}
 	for _, test := range []struct {
 		name        string
@@ -77,7 +78,7 @@ func TestEndedLeaseIsReportedOnce(t *testing.T) {
 // mailbox when an older registration finishes later, and that a lease which the client
 // gave back meanwhile gets no owner.
 func TestRegistrationsMayFinishInAnyOrder(t *testing.T) {
-	id := registry.Identity{NS: "default", ID: "a"}
+	id := core.Identity{NS: "default", ID: "a"}
 	c := newSession(newHollow(t), jsonFrames)
 	defer c.releaseAll()
 	for _, epoch := range []uint64{7, 9} {
@@ -104,7 +105,7 @@ func TestRegistrationsMayFinishInAnyOrder(t *testing.T) {
 // TestClosingSessionClaimsNoLease checks a registration that was repeated on a second
 // session: the first one, which is closing, must not take the lease back.
 func TestClosingSessionClaimsNoLease(t *testing.T) {
-	id := registry.Identity{NS: "default", ID: "a"}
+	id := core.Identity{NS: "default", ID: "a"}
 	s := newHollow(t)
 	var both [2]*session
 	for i := range both {
@@ -296,7 +297,7 @@ func TestReadsWeighAsMuchAsTheirResponsesMay(t *testing.T) {
 func TestBatchBeyondTheLeasesOfASessionIsRefused(t *testing.T) {
 	c := newSession(newHollow(t), jsonFrames)
 	for epoch := range uint64(wire.MaxSessionLeases - 1) {
-		c.leases.add(epoch+1, registry.Identity{NS: "default", ID: fmt.Sprint(epoch)})
+		c.leases.add(epoch+1, core.Identity{NS: "default", ID: fmt.Sprint(epoch)})
 	}
 	if reason := c.handleFrame(int(jsonFrames.opcode), []byte(`{"op":"registrations","rid":1,"leases":[{"id":"a"},{"id":"b"}]}`)); reason != nil {
 		t.Fatal(reason)

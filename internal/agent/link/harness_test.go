@@ -28,7 +28,7 @@ import (
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer/peertest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const testTTL = 6 * time.Second
@@ -74,7 +74,7 @@ func inCluster(t *testing.T, size int, cfg config.Config, f func(t *testing.T, c
 		c.admin = c.client("10.0.9.9", nil)
 		eventually(t, time.Minute, "the cluster takes agents", func() bool {
 			state, err := admin.New(c.admin).Cluster(t.Context())
-			return err == nil && state.RulesLevel >= registry.MinServingRules
+			return err == nil && state.RulesLevel >= core.MinServingRules
 		})
 		f(t, c)
 	})

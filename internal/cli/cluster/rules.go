@@ -9,7 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/command"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func newRaiseRulesCmd() *cobra.Command {
@@ -28,8 +28,8 @@ func newRaiseRulesCmd() *cobra.Command {
 func ExplainHeldRules(c *wire.Cluster) (problem, advice string) {
 	problem = fmt.Sprintf("the rules level is held at %d instead of %d by --hold-rules on %s, so a rollback is possible and newer features are off",
 		c.RulesLevel, c.RulesHeld.LatestLevel, strings.Join(c.RulesHeld.By, ", "))
-	if c.RulesLevel < registry.MinServingRules {
-		return problem, fmt.Sprintf("this version serves no clients below level %d, so before you upgrade to it: rollcall cluster raise-rules", registry.MinServingRules)
+	if c.RulesLevel < core.MinServingRules {
+		return problem, fmt.Sprintf("this version serves no clients below level %d, so before you upgrade to it: rollcall cluster raise-rules", core.MinServingRules)
 	}
 	return problem, "when all nodes are upgraded and you will not roll back: rollcall cluster raise-rules"
 }
@@ -45,9 +45,9 @@ func AdviseUpgrade(c *wire.Cluster) string {
 	}
 
 	switch {
-	case leaderKnows < registry.MinServingRules:
+	case leaderKnows < core.MinServingRules:
 		return "the old version is too old for a rolling upgrade: stop all nodes, then start them with the new version"
-	case c.RulesLevel < registry.MinServingRules:
+	case c.RulesLevel < core.MinServingRules:
 		return "run rollcall cluster raise-rules, then finish the upgrade, one node at a time"
 	}
 	return "finish the upgrade, one node at a time"

@@ -10,7 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/cluster"
 	"github.com/rollcall/rollcall/internal/cli/exit"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func TestStatusAndDoctorExplainABlockedRulesLevel(t *testing.T) {
@@ -36,7 +36,7 @@ func TestStatusAndDoctorExplainABlockedRulesLevel(t *testing.T) {
 }
 
 func TestDoctorAdvisesOnlyAnUpgradeThatWorks(t *testing.T) {
-	const minimum = registry.MinServingRules
+	const minimum = core.MinServingRules
 	for _, tc := range []struct {
 		name    string
 		cluster wire.Cluster

@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // checkedHost is a replica with the machine nas and its instance db@nas, and a leader.
@@ -32,7 +33,7 @@ type checkedHost struct {
 	messages []string
 }
 
-func newCheckedHost(t *testing.T) *checkedHost { return newCheckedHostAt(t, registry.LatestRules) }
+func newCheckedHost(t *testing.T) *checkedHost { return newCheckedHostAt(t, core.LatestRules) }
 
 func newCheckedHostAt(t *testing.T, level uint32) *checkedHost {
 	const dawn = 1_795_000_000_000
@@ -63,7 +64,7 @@ func newCheckedHostAt(t *testing.T, level uint32) *checkedHost {
 
 func (h *checkedHost) apply(commands ...registry.Command) {
 	for i, r := range h.Apply(commands...).Results {
-		if r.Code != registry.OK {
+		if r.Code != core.OK {
 			h.Fatalf("%+v: %v", commands[i], r.Code)
 		}
 	}
@@ -231,14 +232,14 @@ func TestANewLeaderGivesANewWarningItsWholeGracePeriod(t *testing.T) {
 
 // A leader of the last release would never end such an incident.
 func TestACheckThatWarnsWaitsForItsRulesLevel(t *testing.T) {
-	h := newCheckedHostAt(t, registry.AlertRules-1)
+	h := newCheckedHostAt(t, core.AlertRules-1)
 	h.act([]string{"warning", "db@nas", "service:db", "lags"})
 	h.act([]string{"2m"})
 	if len(h.messages) > 0 {
 		t.Fatalf("got the messages %q, want none", h.messages)
 	}
 
-	h.apply(&registry.SetRules{Level: registry.AlertRules})
+	h.apply(&registry.SetRules{Level: core.AlertRules})
 	h.act([]string{"2s"})
 	if len(h.messages) != 1 {
 		t.Errorf("got the messages %q, want one", h.messages)

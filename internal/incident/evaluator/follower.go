@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const (
@@ -293,7 +294,7 @@ func (f *follower) isDevice(ns, id string) (owned bool) {
 }
 
 func (f *follower) hasAlertRules() (has bool) {
-	f.view(func(r *registry.Replica, _ time.Duration) { has = r.Rules() >= registry.AlertRules })
+	f.view(func(r *registry.Replica, _ time.Duration) { has = r.Rules() >= core.AlertRules })
 	return has
 }
 

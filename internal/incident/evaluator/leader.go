@@ -19,6 +19,8 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 const (
@@ -57,9 +59,9 @@ type Config struct {
 	NodeSources []NodeSource
 	Logger      *slog.Logger
 	// HistorySpace returns the footprint that the ended incidents may have. It may be nil.
-	HistorySpace func() registry.Footprint
+	HistorySpace func() core.Footprint
 	// Record returns a durable record, such as the body of a message. Without it, mail has no incidents.
-	Record     func(kind registry.Kind, key []byte) (value []byte, found bool, err error)
+	Record     func(kind record.Kind, key []byte) (value []byte, found bool, err error)
 	Failing    *failing.Tasks
 	MaxPingTTL time.Duration // see job.Sweeper
 }
@@ -219,16 +221,16 @@ func (l *Leader) watchJobs(fresh bool) {
 		return
 	}
 
-	stands := map[registry.Identity]bool{}
+	stands := map[core.Identity]bool{}
 	for i, f := range found {
-		stands[registry.Identity{NS: f.NS, ID: f.Subject.Name}] = true
+		stands[core.Identity{NS: f.NS, ID: f.Subject.Name}] = true
 
 		place := incident.Details{Host: f.Member.Host} // so that a silence of the machine covers the finding
 		l.follower.engine.Locate(f.NS, f.Subject.Name, incident.Lease{}, &place)
 		found[i].Member.Machine, found[i].Member.Host = place.Machine, place.Host
 	}
 	for _, f := range l.ofJobs {
-		if f.Warning && !stands[registry.Identity{NS: f.NS, ID: f.Subject.Name}] {
+		if f.Warning && !stands[core.Identity{NS: f.NS, ID: f.Subject.Name}] {
 			end := job.Load(l.cfg.Source.view, f.NS, f.Subject.Name).WarningEnd()
 			l.follower.engine.EndFinding(wire.SourceJob, f.NS, f.Subject.Name, end)
 		}

@@ -22,7 +22,7 @@ const (
 	rewordEvery = time.Minute
 )
 
-// NodeSource states findings about the cluster's own nodes. They become incidents from registry.AlertRules on,
+// NodeSource states findings about the cluster's own nodes. They become incidents from core.AlertRules on,
 // because an earlier leader would never end them.
 type NodeSource struct {
 	Name string // see wire.Incident.Source

@@ -31,7 +31,7 @@ func NewSource(view ledger.View, retention time.Duration) *Source {
 func (s *Source) Stored() *ledger.Snapshot { return s.records.Read() }
 
 // Snapshot returns the replicated records. A new cluster has none until the leader's first step, and neither has
-// data from below registry.IncidentRules. Until then it evaluates the node's own replica by the same rules, so that no
+// data from below core.IncidentRules. Until then it evaluates the node's own replica by the same rules, so that no
 // outage looks resolved. The first call costs as much as an overview, and the result has only incidents.
 func (s *Source) Snapshot() *ledger.Snapshot {
 	stored := s.records.Read()

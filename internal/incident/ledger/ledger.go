@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // The limits of what people declare.
@@ -32,7 +33,7 @@ type Cursor struct {
 	Revision uint64 `json:"revision"`
 	Now      int64  `json:"now"` // cluster time
 	// StopsAfter is the revision after which a service stays expected when its last server is stopped. It is 0
-	// below registry.AlertRules, so the services that were stopped before the upgrade stay quiet.
+	// below core.AlertRules, so the services that were stopped before the upgrade stay quiet.
 	StopsAfter uint64 `json:"stops_after,omitempty"`
 }
 
@@ -61,20 +62,20 @@ func expectationName(s wire.Subject) string {
 }
 
 // JobKeys returns the keys of a job's record, of its expectation, and of the heartbeats of its runs.
-func JobKeys(who registry.Identity) (job, expectation, heartbeats registry.IncidentKey) {
+func JobKeys(who core.Identity) (job, expectation, heartbeats registry.IncidentKey) {
 	job = registry.IncidentKey{Table: tableid.Jobs, NS: who.NS, Name: who.ID}
 	expectation = registry.IncidentKey{Table: tableid.Expectations, NS: who.NS, Name: expectationName(wire.Subject{Kind: wire.SubjectJob, Name: who.ID})}
 	return job, expectation, registry.IncidentKey{Table: tableid.RunHeartbeats, NS: who.NS, Name: who.ID}
 }
 
 // JobIDs returns the ids that have the record of a job, or an expectation. They are in no order, and may be repeated.
-func JobIDs(view View) (ids []registry.Identity) {
+func JobIDs(view View) (ids []core.Identity) {
 	for _, table := range [...]uint8{tableid.Jobs, tableid.Expectations} {
 		var records []record
 		view(func(r *registry.Replica, _ time.Duration) { _, records = r.IncidentTable(table, 0) })
 		for _, r := range records {
 			if id, ofID := strings.CutPrefix(r.Name, wire.SubjectInstance+"/"); ofID || table == tableid.Jobs {
-				ids = append(ids, registry.Identity{NS: r.NS, ID: id})
+				ids = append(ids, core.Identity{NS: r.NS, ID: id})
 			}
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // The limits of the history. The oldest warnings give way, and then the oldest of the others.
@@ -31,10 +32,10 @@ type usage struct{ count, bytes int }
 const recentHistory = 24 * time.Hour
 
 // AmpleSpace is a footprint that does not limit the history.
-var AmpleSpace = registry.Footprint{Disk: math.MaxUint64, Memory: math.MaxUint64}
+var AmpleSpace = core.Footprint{Disk: math.MaxUint64, Memory: math.MaxUint64}
 
 // excess returns the entries of a history, the latest end first, that are beyond its limits.
-func excess(history []entry[*incident.Incident], retention time.Duration, space registry.Footprint, now wire.Time) (beyond []entry[*incident.Incident]) {
+func excess(history []entry[*incident.Incident], retention time.Duration, space core.Footprint, now wire.Time) (beyond []entry[*incident.Incident]) {
 	limit := historyLimit{oldest: now - wire.Time(retention.Milliseconds()), space: space, perNS: map[string]usage{}}
 	for _, first := range [...]bool{true, false} {
 		for _, e := range history {
@@ -50,7 +51,7 @@ func excess(history []entry[*incident.Incident], retention time.Duration, space 
 // historyLimit counts the entries that stay.
 type historyLimit struct {
 	oldest wire.Time
-	space  registry.Footprint
+	space  core.Footprint
 	all    usage
 	perNS  map[string]usage
 }
@@ -74,7 +75,7 @@ func (h *historyLimit) exceeds(e entry[*incident.Incident]) bool {
 
 // Prune returns a command that deletes what is no longer needed, or nil: history beyond its limits or its space,
 // silences and startups that are over, and dismissals that the leader has carried out.
-func (s *Snapshot) Prune(retention time.Duration, space registry.Footprint, now wire.Time) *registry.WriteIncidents {
+func (s *Snapshot) Prune(retention time.Duration, space core.Footprint, now wire.Time) *registry.WriteIncidents {
 	c := new(registry.WriteIncidents)
 	beyond := excess(s.history, retention, space, now)
 	beyond = beyond[:min(len(beyond), maxPruned)]

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // maxNamed is how many mailboxes a text names for each cause.
@@ -116,7 +117,7 @@ func (w Watcher) describeMessage(f *fault) string {
 // readFrom returns the From of a message. It is "" if the message has ended since the scan, or cannot be read: the
 // warning must not depend on that.
 func (w Watcher) readFrom(m *registry.Message) string {
-	record, found, err := w.Record(registry.KindBody, m.Key[:])
+	record, found, err := w.Record(record.KindBody, m.Key[:])
 	if err != nil || !found {
 		return ""
 	}
@@ -128,7 +129,7 @@ func (w Watcher) readFrom(m *registry.Message) string {
 // readReason is readFrom for the reason of the last nack.
 func (w Watcher) readReason(m *registry.Message) string {
 	key := m.ReasonKey()
-	record, found, err := w.Record(registry.KindReason, key[:])
+	record, found, err := w.Record(record.KindReason, key[:])
 	if err != nil || !found {
 		return ""
 	}

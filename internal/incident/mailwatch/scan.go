@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // failingForMS is how long a message may fail before that is trouble.
@@ -71,7 +72,7 @@ func scan(view ledger.View) []*mailbox {
 	var troubles []registry.MailTrouble
 	for position, more := 0, true; more; runtime.Gosched() { // renewals go first
 		view(func(r *registry.Replica, mono time.Duration) {
-			if r.Rules() < registry.ReliableMailRules {
+			if r.Rules() < core.ReliableMailRules {
 				more = false
 				return
 			}

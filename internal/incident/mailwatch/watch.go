@@ -10,7 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // The pause after a scan grows with the mailboxes in trouble, so that the scans take a small share of one CPU.
@@ -37,7 +37,7 @@ const (
 type Watcher struct {
 	View ledger.View
 	// Record returns a durable record, such as the body of a message.
-	Record func(kind registry.Kind, key []byte) (value []byte, found bool, err error)
+	Record func(kind record.Kind, key []byte) (value []byte, found bool, err error)
 }
 
 // Findings returns all findings about mail, and how long to wait before the next call. stored has the incidents

@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func TestForwardBatches(t *testing.T) {
@@ -31,7 +32,7 @@ func TestForwardBatches(t *testing.T) {
 			t.Errorf("a barrier has %d commands", len(two.commands))
 		}
 		two.done(nil, collector.Commit{Index: 5, Revision: 6}, nil)
-		results := []registry.Result{{Beats: []registry.BeatResult{{TTL: 1}, {TTL: 2}}}, {Code: registry.NotFound}}
+		results := []registry.Result{{Beats: []registry.BeatResult{{TTL: 1}, {TTL: 2}}}, {Code: core.NotFound}}
 		if a := mustReceive(t, second); a.err != nil || a.at != (collector.Commit{Index: 5, Revision: 6}) {
 			t.Errorf("barrier: %+v", a)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // oneLog is the log of a single node. It encodes every batch, applies it to a replica and
@@ -145,7 +146,7 @@ func (s *linkStorm) runClient(ctx context.Context, c *collector.Collector, n int
 			return
 		case err != nil:
 			continue
-		case r.Code != registry.OK && r.Code != registry.Duplicate:
+		case r.Code != core.OK && r.Code != core.Duplicate:
 			s.t.Errorf("beat %d of %d: %+v", seq, epoch, r)
 			return
 		}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/peer"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // A hold is a setting that nodes announce in their hellos, and no replicated state: the release
@@ -17,11 +17,11 @@ import (
 // to hold. Only the leader knows them all; a member that it has not met blocks the level anyway.
 // A new cluster has no earlier release to return to, and begins at the latest level.
 func (l *Loop) HeldRules() *wire.RulesHeld {
-	if l.cfg.Store.Rules() >= registry.LatestRules || !l.cfg.IsFounded() {
+	if l.cfg.Store.Rules() >= core.LatestRules || !l.cfg.IsFounded() {
 		return nil
 	}
 	servers, _ := l.cfg.Store.Servers() // without them, allowedRules allows no rise
-	held := wire.RulesHeld{LatestLevel: registry.LatestRules}
+	held := wire.RulesHeld{LatestLevel: core.LatestRules}
 	for _, s := range servers {
 		if s.ID == l.cfg.ServerID && l.cfg.HoldRules || s.ID != l.cfg.ServerID && l.cfg.Peers.HoldsRules(s.ID) {
 			held.By = append(held.By, peer.NodeOf(s.ID))

@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // Peers tells what other servers said about rules levels when they last connected.
@@ -36,7 +38,7 @@ type Config struct {
 	Retention registry.Retention
 	Quotas    Quotas
 	HoldRules bool
-	MinRules  uint32 // see registry.MinServingRules
+	MinRules  uint32 // see core.MinServingRules
 	Calm      int    // factor for the time between ticks
 
 	Terms     *Terms
@@ -182,7 +184,7 @@ func (l *Loop) proposeServe(ctx context.Context, lead *tenure) {
 		commands = append(commands, rise)
 		level = rise.Level
 	}
-	if level >= registry.SkipRules && l.isRestartedSoleVoter() {
+	if level >= core.SkipRules && l.isRestartedSoleVoter() {
 		commands = append(commands, &registry.SkipRevisions{})
 	}
 	commands = append(commands, &registry.Serve{

@@ -7,28 +7,29 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // rulesWarnEvery is how often a leader logs that the rules level cannot rise.
 const rulesWarnEvery = 10 * time.Minute
 
 // allowedRules returns the highest rules level that every server in Raft's configuration
-// supports, and the nodes that keep it below registry.LatestRules.
+// supports, and the nodes that keep it below core.LatestRules.
 func (l *Loop) allowedRules() (level uint32, blockers wire.RulesBlocked) {
 	current := l.cfg.Store.Rules()
-	if current >= registry.LatestRules {
+	if current >= core.LatestRules {
 		return current, blockers
 	}
 	servers, err := l.cfg.Store.Servers()
 	if err != nil || len(servers) == 0 {
 		return current, blockers
 	}
-	level = registry.LatestRules
+	level = core.LatestRules
 	founded := l.cfg.IsFounded()
 	for _, s := range servers {
 		switch known, said := l.cfg.Peers.KnownRules(s.ID); {
 		case s.ID == l.cfg.ServerID:
-		case said && known < registry.LatestRules:
+		case said && known < core.LatestRules:
 			level = min(level, known)
 			blockers.Outdated = append(blockers.Outdated, peer.NodeOf(s.ID))
 		case !said && founded:
@@ -80,7 +81,7 @@ func (l *Loop) BlockedRules() *wire.RulesBlocked {
 	if l.cfg.Terms.Serving() == 0 || len(b.Outdated)+len(b.Unreachable) == 0 {
 		return nil
 	}
-	b.LatestLevel = registry.LatestRules
+	b.LatestLevel = core.LatestRules
 	return &b
 }
 

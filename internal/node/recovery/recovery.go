@@ -13,7 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/raftstore"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // ErrNotRecovered is returned if a recovery is refused, because it is not needed or
@@ -96,7 +96,7 @@ func (r *Recovery) probeVoters(ctx context.Context, network peer.Network, others
 	id := peer.Identity(r.Info().Identity)
 	port, err := peer.Open(peer.Config{
 		Network: network, Addr: "127.0.0.1:0", Identity: func() peer.Identity { return id },
-		Rules: func() peer.Rules { return peer.Rules{Knows: registry.LatestRules} },
+		Rules: func() peer.Rules { return peer.Rules{Knows: core.LatestRules} },
 	})
 	if err != nil {
 		return fmt.Errorf("open a port to ask the other voters: %w", err)

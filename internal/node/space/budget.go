@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // side is one of the resources that hold the state.
@@ -17,7 +17,7 @@ const (
 )
 
 // of returns the part of a footprint that is on this side.
-func (s side) of(f registry.Footprint) uint64 {
+func (s side) of(f core.Footprint) uint64 {
 	if s == inMemory {
 		return f.Memory
 	}

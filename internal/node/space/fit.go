@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const (
@@ -88,11 +89,11 @@ func (t *Tracker) propose(ctx context.Context, log Proposer, change *registry.Se
 }
 
 // ForIncidents returns the footprint that the ended incidents may have.
-func (t *Tracker) ForIncidents() registry.Footprint {
+func (t *Tracker) ForIncidents() core.Footprint {
 	s := t.readState(nil)
 	most := [sides]uint64{math.MaxUint64, math.MaxUint64}
 	for _, b := range t.voterBudgets(s) {
 		most[b.side] = min(most[b.side], b.forIncidents(s.loadOn(b)))
 	}
-	return registry.Footprint{Disk: most[onDisk], Memory: most[inMemory]}
+	return core.Footprint{Disk: most[onDisk], Memory: most[inMemory]}
 }

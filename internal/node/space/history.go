@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // The history is a few lists: events, three lists of end records, last-seen times and empty mailboxes.
@@ -20,7 +21,7 @@ const (
 )
 
 // typical is a record that stands in for those of an empty list.
-var typical = registry.HistoryList{Footprint: registry.Footprint{Disk: 256, Memory: 512}, Count: 1, Weight: 512}
+var typical = registry.HistoryList{Footprint: core.Footprint{Disk: 256, Memory: 512}, Count: 1, Weight: 512}
 
 // historyLimits are the fields of registry.Retention that a budget lowers.
 type historyLimits struct {
@@ -91,7 +92,7 @@ func (h historyLimits) retention(configured, present registry.Retention, rules u
 	want.EventBytes = adjust(configured.EventBytes, most.EventBytes, present.EventBytes, h.eventBytes)
 	want.Mail.Idle = adjust(configured.Mail.Idle, most.Mail.Idle, present.Mail.Idle, h.mailboxes)
 
-	if rules < registry.BudgetRules {
+	if rules < core.BudgetRules {
 		want.CertificateMax = adjust(configured.CertificateMax, most.CertificateMax, present.CertificateMax, h.ends)
 		return want
 	}

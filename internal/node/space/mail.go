@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/advice"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // Every node stores all mail, so the tightest budget of any voter limits it. Each node checks that
@@ -27,7 +28,7 @@ type mailGate struct {
 }
 
 // reserve counts a message, and returns what was admitted before it.
-func (g *mailGate) reserve(size registry.Footprint) (before [sides]int64) {
+func (g *mailGate) reserve(size core.Footprint) (before [sides]int64) {
 	for on := range sides {
 		before[on] = g.admitted[on].Add(int64(on.of(size))) - int64(on.of(size))
 	}
@@ -35,8 +36,8 @@ func (g *mailGate) reserve(size registry.Footprint) (before [sides]int64) {
 }
 
 // Release ends a reservation of Admit.
-func (t *Tracker) Release(reserved registry.Footprint) {
-	if reserved == (registry.Footprint{}) {
+func (t *Tracker) Release(reserved core.Footprint) {
+	if reserved == (core.Footprint{}) {
 		return
 	}
 	for on := range sides {
@@ -46,7 +47,7 @@ func (t *Tracker) Release(reserved registry.Footprint) {
 
 // admitMail refuses a message unless every voter has space left after the messages that this node has
 // admitted before it. most is the largest footprint that it can have.
-func (t *Tracker) admitMail(cmd registry.Command, most registry.Footprint) (registry.Footprint, error) {
+func (t *Tracker) admitMail(cmd registry.Command, most core.Footprint) (core.Footprint, error) {
 	if left := t.mailGate.left.Load(); left > plenty { // then the replica need not be locked
 		if before := t.mailGate.reserve(most); slices.Max(before[:]) < left/8 {
 			return most, nil
@@ -54,13 +55,13 @@ func (t *Tracker) admitMail(cmd registry.Command, most registry.Footprint) (regi
 		t.Release(most)
 	}
 
-	var size registry.Footprint
+	var size core.Footprint
 	s := t.readState(func(r *registry.Replica) { size = r.MailFootprint(cmd) })
 	before := t.mailGate.reserve(size)
 	for _, b := range t.voterBudgets(s) {
 		if l := s.loadOn(b); b.leftForMail(l) <= before[b.side] {
 			t.Release(size)
-			return registry.Footprint{}, t.refuseMail(b.describe(l, wire.RefusesMail))
+			return core.Footprint{}, t.refuseMail(b.describe(l, wire.RefusesMail))
 		}
 	}
 	return size, nil

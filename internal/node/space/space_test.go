@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/memory"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const mib = 1 << 20
@@ -21,7 +22,7 @@ func diskOf(capacity uint64) []voterBudget {
 }
 
 func listOf(bytes uint64) registry.HistoryList {
-	return registry.HistoryList{Footprint: registry.Footprint{Disk: bytes}, Count: int(bytes / 1024), Weight: bytes}
+	return registry.HistoryList{Footprint: core.Footprint{Disk: bytes}, Count: int(bytes / 1024), Weight: bytes}
 }
 
 func TestRoomyMachineKeepsTheConfiguredLimits(t *testing.T) {
@@ -29,7 +30,7 @@ func TestRoomyMachineKeepsTheConfiguredLimits(t *testing.T) {
 	s.Sightings.Count *= 8
 	configured := registry.Retention{EventMax: 7}
 
-	if got := fitHistory(diskOf(4096*mib), s).retention(configured, configured, registry.LatestRules); got != configured {
+	if got := fitHistory(diskOf(4096*mib), s).retention(configured, configured, core.LatestRules); got != configured {
 		t.Errorf("got %+v, want %+v", got, configured)
 	}
 }
@@ -87,7 +88,7 @@ func TestShortageWarnsEarlyAndDoesNotFlap(t *testing.T) {
 		mail uint64 // in MiB
 		want string // Refuses
 	}{{70, none}, {74, ""}, {72, ""}, {60, none}, {94, wire.RefusesMail}, {92, wire.RefusesMail}, {85, ""}, {92, ""}} {
-		s := &state{Usage: registry.Usage{Mail: registry.Footprint{Disk: step.mail * mib}, Events: listOf(20 * mib)}}
+		s := &state{Usage: registry.Usage{Mail: core.Footprint{Disk: step.mail * mib}, Events: listOf(20 * mib)}}
 		tracker.updateShortages(diskOf(100*mib), s, registry.MailTotals{LimitBytes: 4096 * mib})
 
 		got := none

@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/internal/memory"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // Config configures a Tracker. All fields but Memory are required.
@@ -59,7 +60,7 @@ func (t *Tracker) isVoter(server string) bool { return slices.Contains(t.cfg.Vot
 
 // Admit refuses a command for which the cluster lacks space. Otherwise it reserves the space of
 // a message, which the caller passes to Release once the command is applied or has failed.
-func (t *Tracker) Admit(cmd registry.Command) (reserved registry.Footprint, err error) {
+func (t *Tracker) Admit(cmd registry.Command) (reserved core.Footprint, err error) {
 	if t.cfg.Store.Paused() { // it would never apply the command
 		return reserved, wire.NewProblem(wire.CodeNoLeader, ErrAside.Error()+"; use another node")
 	}

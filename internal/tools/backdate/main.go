@@ -19,6 +19,7 @@ import (
 
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 const (
@@ -102,7 +103,7 @@ func (w *writer) moveTo(wall int64) error {
 		w.wall = wall
 		w.pending = []registry.Command{
 			&registry.Serve{Term: w.store.Term(), ClusterID: w.clusterID, Retention: registry.Retention{EventMS: keptMS}},
-			&registry.SetRules{Level: registry.LatestRules, FirstRevision: registry.FirstRevision(wall)},
+			&registry.SetRules{Level: core.LatestRules, FirstRevision: registry.FirstRevision(wall)},
 		}
 	}
 	for w.wall < wall || len(w.pending) >= maxCommands {
@@ -122,7 +123,7 @@ func (w *writer) commit() error {
 		return err
 	}
 	for i, result := range outcome.Results {
-		if result.Code != registry.OK {
+		if result.Code != core.OK {
 			return fmt.Errorf("%+v was refused: %v", w.pending[i], result.Code)
 		}
 	}

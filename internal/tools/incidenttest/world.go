@@ -18,6 +18,8 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Times are in milliseconds.
@@ -56,10 +58,10 @@ type World struct {
 
 // NewWorld returns a world at Dawn, at the latest rules level.
 func NewWorld(t testing.TB, keep registry.Retention) *World {
-	return NewWorldAt(t, registry.LatestRules, keep)
+	return NewWorldAt(t, core.LatestRules, keep)
 }
 
-// NewWorldAt returns a world for making old data. Raise its level to registry.MinServingRules before the leader works.
+// NewWorldAt returns a world for making old data. Raise its level to core.MinServingRules before the leader works.
 func NewWorldAt(t testing.TB, level uint32, keep registry.Retention) *World {
 	w := &World{TB: t, Store: replicatest.New(), Silent: map[string]int64{}, TTL: DefaultTTL}
 	w.Replica = registry.NewReplica("n1") // at level 0
@@ -79,7 +81,7 @@ func (w *World) FailOver() {
 func (w *World) NewLeader(source *evaluator.Source) *evaluator.Leader {
 	return evaluator.NewLeader(evaluator.Config{
 		Source: source, Term: func() uint64 { return 1 }, Nodes: func() map[string]incident.Node { return maps.Clone(w.Nodes) },
-		Record: func(registry.Kind, []byte) ([]byte, bool, error) { return nil, false, nil }, // it keeps no bodies
+		Record: func(record.Kind, []byte) ([]byte, bool, error) { return nil, false, nil }, // it keeps no bodies
 		Commit: func(_ context.Context, c registry.Command) (registry.Result, error) {
 			w.committing.Lock()
 			defer w.committing.Unlock()
@@ -101,7 +103,7 @@ func (w *World) CommitAfter(advance int64, commands ...registry.Command) []regis
 func (w *World) MustApply(commands ...registry.Command) {
 	w.Helper()
 	for i, r := range w.CommitAfter(0, commands...) {
-		if r.Code != registry.OK {
+		if r.Code != core.OK {
 			w.Fatalf("%+v: code %v", commands[i], r.Code)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // Store is the replica of the node n1. Its methods are safe for concurrent use.
@@ -25,7 +26,7 @@ type Store struct {
 // New returns a store with an empty replica at the latest rules level, on a day in 2026.
 func New() *Store {
 	s := &Store{Replica: registry.NewReplica("n1"), Term: 1, Wall: 1_795_000_000_000, Mono: func() time.Duration { return 0 }}
-	s.ApplyLocked(registry.Entry{Commands: []registry.Command{&registry.SetRules{Level: registry.LatestRules}}})
+	s.ApplyLocked(registry.Entry{Commands: []registry.Command{&registry.SetRules{Level: core.LatestRules}}})
 	return s
 }
 

@@ -9,6 +9,7 @@ import (
 	"io"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // A snapshot is one stream, both for a follower that lags too far and for a backup:
@@ -139,7 +140,7 @@ func decodeSnapshotHeader(b []byte) (FrameHeader, error) {
 		h.Backup = r.backupFields()
 		r.bad = r.bad || h.Backup.Made == 0
 	}
-	if h.Rules > registry.LatestRules {
+	if h.Rules > core.LatestRules {
 		return h, fmt.Errorf("snapshot of rules level %d: %w", h.Rules, registry.ErrNewerRules)
 	}
 	return h, r.Finish()

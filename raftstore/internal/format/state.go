@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // state.db has a bucket for each kind of record, and one for the packed renewals.
@@ -19,27 +19,27 @@ const (
 )
 
 // KindBucket returns the name of the bucket of a kind.
-func KindBucket(k registry.Kind) string { return fmt.Sprintf("%s%03d", kindPrefix, k) }
+func KindBucket(k record.Kind) string { return fmt.Sprintf("%s%03d", kindPrefix, k) }
 
 // ParseKind returns the kind of the records in a bucket; ok is false for a bucket
 // without records.
-func ParseKind(bucket string) (k registry.Kind, ok bool) {
+func ParseKind(bucket string) (k record.Kind, ok bool) {
 	digits, ok := strings.CutPrefix(bucket, kindPrefix)
 	if !ok || len(digits) != 3 {
 		return 0, false
 	}
 	n, err := strconv.ParseUint(digits, 10, 8)
-	return registry.Kind(n), err == nil
+	return record.Kind(n), err == nil
 }
 
 // AppendRecord appends the stored form of a value. The checksum covers kind and key,
 // too, so that a record under the key of another one is detected.
-func AppendRecord(dst []byte, k registry.Kind, key, value []byte) []byte {
+func AppendRecord(dst []byte, k record.Kind, key, value []byte) []byte {
 	return binary.BigEndian.AppendUint32(append(dst, value...), crc32.Update(keyChecksum(k, key), Castagnoli, value))
 }
 
 // DecodeRecord verifies a stored value, and returns it without its checksum.
-func DecodeRecord(k registry.Kind, key, stored []byte) ([]byte, error) {
+func DecodeRecord(k record.Kind, key, stored []byte) ([]byte, error) {
 	value, err := verifyChecksumFrom(keyChecksum(k, key), stored)
 	if err != nil {
 		return nil, fmt.Errorf("record %x of kind %d: %w", key, k, err)
@@ -47,13 +47,13 @@ func DecodeRecord(k registry.Kind, key, stored []byte) ([]byte, error) {
 	return value, nil
 }
 
-func keyChecksum(k registry.Kind, key []byte) uint32 {
+func keyChecksum(k record.Kind, key []byte) uint32 {
 	return crc32.Update(crc32.Checksum(kindByte(k), Castagnoli), Castagnoli, key)
 }
 
 // RecordHash is the share of one stored record in the sum in the head. It combines two
 // CRCs of different polynomials, because CPUs compute both in hardware.
-func RecordHash(k registry.Kind, key, stored []byte) uint64 {
+func RecordHash(k record.Kind, key, stored []byte) uint64 {
 	a := crc32.Update(crc32.Update(crc32.ChecksumIEEE(kindByte(k)), crc32.IEEETable, key), crc32.IEEETable, stored)
 	b := crc32.Update(keyChecksum(k, key), Castagnoli, stored)
 	return uint64(a)<<32 | uint64(b)
@@ -68,7 +68,7 @@ var kindBytes = func() (all [256]byte) {
 	return all
 }()
 
-func kindByte(k registry.Kind) []byte { return kindBytes[k : int(k)+1] }
+func kindByte(k record.Kind) []byte { return kindBytes[k : int(k)+1] }
 
 // ChunkKey returns the key of chunk i of the packed renewals.
 func ChunkKey(i uint64) []byte { return binary.BigEndian.AppendUint32(nil, uint32(i)) }

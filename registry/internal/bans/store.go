@@ -10,10 +10,10 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/internal/ordered"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // The limits are part of the rules.
@@ -212,7 +212,7 @@ func (s *Store) FlushSize() int { return len(s.unflushed) * (record.Overhead + 2
 
 // AppendMeta appends the number of bans.
 func (s *Store) AppendMeta(dst []byte) []byte {
-	if s.core.Rules < s.core.Needs.Bans {
+	if s.core.Rules < core.BanRules {
 		return dst
 	}
 	return binary.AppendUvarint(dst, uint64(s.byKey.Len()))
@@ -220,7 +220,7 @@ func (s *Store) AppendMeta(dst []byte) []byte {
 
 // LoadMeta reads what AppendMeta has appended.
 func (s *Store) LoadMeta(r *record.Reader) {
-	if s.core.Rules >= s.core.Needs.Bans {
+	if s.core.Rules >= core.BanRules {
 		s.stored = r.Uvarint()
 	}
 }

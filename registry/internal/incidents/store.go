@@ -11,9 +11,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Key identifies a record.
@@ -185,7 +185,7 @@ func (s *Store) FlushSize() int { return s.bytes }
 
 // AppendMeta appends the number of records.
 func (s *Store) AppendMeta(dst []byte) []byte {
-	if s.core.Rules < s.core.Needs.Incidents {
+	if s.core.Rules < core.IncidentRules {
 		return dst
 	}
 	return binary.AppendUvarint(dst, s.count)
@@ -193,7 +193,7 @@ func (s *Store) AppendMeta(dst []byte) []byte {
 
 // LoadMeta reads what AppendMeta has appended.
 func (s *Store) LoadMeta(r *record.Reader) {
-	if s.core.Rules >= s.core.Needs.Incidents {
+	if s.core.Rules >= core.IncidentRules {
 		s.stored = r.Uvarint()
 	}
 }

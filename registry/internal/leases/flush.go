@@ -3,7 +3,7 @@ package leases
 import (
 	"encoding/binary"
 
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // servicePrefix begins the key of a group's record, which has its revision.

@@ -1,6 +1,6 @@
 package leases
 
-import "github.com/rollcall/rollcall/registry/internal/core"
+import "github.com/rollcall/rollcall/registry/core"
 
 // The footprints without strings. TestUsageMatchesTheHeap in package registry checks them.
 var (

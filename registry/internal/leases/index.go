@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/registry/internal/digest"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Attribute is the kind of property by which leases are indexed.

@@ -3,7 +3,7 @@ package leases
 import (
 	"fmt"
 
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // A load calls Load and LoadGroup in any order, then optionally EnterLoaded and LoadRenewals, and

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Packed is one immutable string with the id, the Origin and the Details of a lease, each part

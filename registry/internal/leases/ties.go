@@ -3,7 +3,7 @@ package leases
 import (
 	"encoding/binary"
 
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Ties are the optional fields of a lease, which registry.Spec describes. A lease without any has

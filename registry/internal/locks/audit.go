@@ -1,6 +1,10 @@
 package locks
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/rollcall/rollcall/registry/core"
+)
 
 // Audit checks that the queues agree with the indexes, and that no lock is idle or overfull. It computes
 // the table's share of core.State.Sum from all contenders and blocked slots. It is for tests.
@@ -20,7 +24,7 @@ func Audit(t *Table) (sum uint64, err error) {
 	for epoch, c := range t.contenders {
 		sum += c.digest()
 		l := t.leases.Live(epoch)
-		if l.Epoch != epoch || c.lock.Identity != (Identity{t.leases.Group(l.Group).NS(), Name(l.ID())}) {
+		if l.Epoch != epoch || c.lock.Identity != (core.Identity{NS: t.leases.Group(l.Group).NS(), ID: Name(l.ID())}) {
 			err = fmt.Errorf("epoch %d is in the queue of %v", epoch, c.lock.Identity)
 		}
 	}

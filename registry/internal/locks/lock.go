@@ -4,14 +4,12 @@ import (
 	"container/list"
 	"strings"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
 )
 
 // MaxLimit is the most holders that a lock can have. It bounds the work of a handover.
 const MaxLimit = 1000
-
-// Identity names a lock, or the id of a lease, in a namespace.
-type Identity struct{ NS, ID string }
 
 // Name returns the lock for which an id can contend: the id up to its last colon.
 func Name(id string) string { return id[:max(0, strings.LastIndexByte(id, ':'))] }
@@ -39,11 +37,11 @@ func (c *Contender) version() uint64 { return digest.Mix(c.Epoch, c.revision) }
 // BlockedSlot is the slot of a holder that was ended by somebody else. That holder may keep
 // working until its own deadline, so nobody gets the slot before.
 type BlockedSlot struct {
-	Identity // of the former holder
-	Epoch    uint64
-	Until    uint64 // cluster time
-	limit    uint32
-	stored   bool // the store has a record of it
+	core.Identity // of the former holder
+	Epoch         uint64
+	Until         uint64 // cluster time
+	limit         uint32
+	stored        bool // the store has a record of it
 }
 
 // Lock is the queue of one name. It exists while it has contenders or blocked slots. Only the Table
@@ -53,7 +51,7 @@ type BlockedSlot struct {
 // the blocked slots they are at most as many as the lowest limit among them all. So the queue
 // follows from the leases and blocked slots alone, and a holder never becomes a waiter again.
 type Lock struct {
-	Identity
+	core.Identity
 	Holders []*Contender   // by epoch
 	Blocked []*BlockedSlot // by epoch
 	waiters list.List      // of *Contender, by epoch

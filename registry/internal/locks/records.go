@@ -7,8 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // A lock has no record. The record of a contender's lease ends with its limit, and a blocked
@@ -82,7 +83,7 @@ func (t *Table) Load(key string, r record.Reader) (bool, error) {
 	if !strings.HasPrefix(key, blockedPrefix) {
 		return false, nil
 	}
-	b := &BlockedSlot{Identity: Identity{r.Text(), r.Text()}, Epoch: r.Uvarint(), limit: ReadLimit(&r), Until: r.Uvarint(), stored: true}
+	b := &BlockedSlot{Identity: core.Identity{NS: r.Text(), ID: r.Text()}, Epoch: r.Uvarint(), limit: ReadLimit(&r), Until: r.Uvarint(), stored: true}
 	if err := r.Err(); err != nil {
 		return true, err
 	}
@@ -96,7 +97,7 @@ func (t *Table) Load(key string, r record.Reader) (bool, error) {
 // Loaded ends a load: it rebuilds the queues, and calls mark with the epoch of each contender.
 // Call it after leases.Table.Loaded.
 func (t *Table) Loaded(mark func(epoch uint64)) error {
-	if t.core.Rules < t.core.Needs.Locks && len(t.loaded)+t.blocked.Len() > 0 {
+	if t.core.Rules < core.LockRules && len(t.loaded)+t.blocked.Len() > 0 {
 		return fmt.Errorf("locks at rules level %d: %w", t.core.Rules, record.ErrInconsistent)
 	}
 	slices.SortFunc(t.loaded, func(a, b *Contender) int { return cmp.Compare(a.Epoch, b.Epoch) })

@@ -3,7 +3,7 @@ package locks
 import (
 	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // OccupiedSlots returns a copy of the held and blocked slots, for Inherit. Until counts from now, because
@@ -13,7 +13,7 @@ func (t *Table) OccupiedSlots() []BlockedSlot {
 	t.byName.Ascend(func(l *Lock) bool {
 		for _, c := range l.Holders {
 			lease := t.leases.Live(c.Epoch)
-			slots = append(slots, BlockedSlot{Identity: Identity{l.NS, lease.ID()}, Epoch: c.Epoch, limit: c.limit, Until: t.blockingTime(lease.TTL)})
+			slots = append(slots, BlockedSlot{Identity: core.Identity{NS: l.NS, ID: lease.ID()}, Epoch: c.Epoch, limit: c.limit, Until: t.blockingTime(lease.TTL)})
 		}
 		for _, b := range l.Blocked {
 			slots = append(slots, BlockedSlot{Identity: b.Identity, Epoch: b.Epoch, limit: b.limit, Until: b.Until - min(b.Until, t.core.ClusterMS)})
@@ -43,7 +43,7 @@ func (t *Table) Dissolve(remove func(epoch uint64)) {
 		for _, c := range queue {
 			lease := t.leases.Live(c.Epoch)
 			if longest = max(longest, lease.TTL); !c.Waits() {
-				slots = append(slots, &BlockedSlot{Identity: Identity{l.NS, lease.ID()}, Epoch: c.Epoch, limit: c.limit})
+				slots = append(slots, &BlockedSlot{Identity: core.Identity{NS: l.NS, ID: lease.ID()}, Epoch: c.Epoch, limit: c.limit})
 			}
 			t.dequeue(c)
 			remove(c.Epoch)

@@ -12,10 +12,10 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/ordered"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // unblockSteps is how many blocked slots one entry frees at most.
@@ -34,7 +34,7 @@ type Table struct {
 	contendersIn map[string]int    // and of protectable contenders
 	regular      int               // number of locks for which IsRegular is true
 
-	changed, acquired []Identity // see TakeChanges
+	changed, acquired []core.Identity // see TakeChanges
 
 	unflushed      map[uint64]*BlockedSlot // by epoch; nil for a record to delete
 	unflushedBytes int
@@ -77,14 +77,14 @@ func (t *Table) countUse(l *Lock, perRequest bool, change int) {
 
 // Find returns a lock, or an empty one that is not in the table.
 func (t *Table) Find(ns, name string) *Lock {
-	empty := &Lock{Identity: Identity{ns, name}}
+	empty := &Lock{Identity: core.Identity{NS: ns, ID: name}}
 	l, _ := t.byName.Get(empty)
 	return cmp.Or(l, empty)
 }
 
 // Ascend calls yield with the locks from a name on, by namespace and name, until it returns false.
 func (t *Table) Ascend(ns, name string, yield func(*Lock) bool) {
-	t.byName.AscendGreaterOrEqual(&Lock{Identity: Identity{ns, name}}, yield)
+	t.byName.AscendGreaterOrEqual(&Lock{Identity: core.Identity{NS: ns, ID: name}}, yield)
 }
 
 // Contender returns the contender of an epoch, or nil.
@@ -101,7 +101,7 @@ func (t *Table) ProtectableIn(ns string) int { return t.contendersIn[ns] }
 func (t *Table) BlockedByNamespace() map[string]uint32 { return t.blockedIn }
 
 // TakeChanges returns the lists for registry.Outcome.Locks and Acquired, and begins new ones.
-func (t *Table) TakeChanges() (changed, acquired []Identity) {
+func (t *Table) TakeChanges() (changed, acquired []core.Identity) {
 	changed, acquired, t.changed, t.acquired = t.changed, t.acquired, nil, nil
 	return changed, acquired
 }
@@ -127,7 +127,7 @@ func (t *Table) Touch(epoch uint64) {
 // working, the slot of a holder stays blocked for a TTL. That is later than the holder's own deadline,
 // which counts from before its last renewal, because cluster time never runs faster than real time.
 func (t *Table) Leave(c *Contender, id string, ttl uint32, stopped bool) {
-	who := Identity{c.lock.NS, id}
+	who := core.Identity{NS: c.lock.NS, ID: id}
 	t.dequeue(c)
 	if !c.Waits() && !stopped {
 		t.blockFor(&BlockedSlot{Identity: who, Epoch: c.Epoch, limit: c.limit}, ttl)
@@ -169,7 +169,7 @@ func (t *Table) EndEntry() {
 func (t *Table) settle(l *Lock) {
 	for _, c := range l.promote() {
 		c.HeldSince = t.core.Wall
-		t.changed = append(t.changed, Identity{l.NS, t.leases.Live(c.Epoch).ID()})
+		t.changed = append(t.changed, core.Identity{NS: l.NS, ID: t.leases.Live(c.Epoch).ID()})
 		if !c.perRequest {
 			t.acquired = append(t.acquired, l.Identity)
 		}

@@ -3,20 +3,22 @@ package mail
 import (
 	"cmp"
 	"slices"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // Ack ends the pending messages of a mailbox up to an offset, and those with the given ids.
 func (s *Store) Ack(ns, id string, upTo uint64, messages []MessageID) Result {
 	b := s.currentMailbox(ns, id)
 	if upTo > s.lastOffset(b) {
-		return s.result(BeyondEnd)
+		return s.result(core.BeyondEnd)
 	}
 	slots, known := s.pendingAmong(b, messages)
 	if !known {
-		return s.result(NoMessage)
+		return s.result(core.NoMessage)
 	}
 	if b == nil {
-		return s.result(OK)
+		return s.result(core.OK)
 	}
 	slots = s.sortByOffset(append(slots, s.readUpTo(b, upTo)...))
 	if len(slots) > 0 {
@@ -35,7 +37,7 @@ func (s *Store) Ack(ns, id string, upTo uint64, messages []MessageID) Result {
 // include nacked messages that await their redelivery, except at rules level 0.
 func (s *Store) readUpTo(b *mailbox, offset uint64) []uint32 {
 	slots := b.pending[:s.indexAfter(b.pending, offset)]
-	if s.core.Rules < s.core.Needs.SpareNacked || len(b.nacked) == 0 {
+	if s.core.Rules < core.SpareNackedRules || len(b.nacked) == 0 {
 		return slots
 	}
 	return slices.DeleteFunc(slices.Clone(slots), func(slot uint32) bool { return s.at(slot).awaitsRedelivery() })

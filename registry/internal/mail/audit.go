@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/slotset"
 )
 
@@ -220,13 +221,13 @@ func auditSenders(s *Store) error {
 		messages, copies, queued int
 		bytes, kept              uint64
 	}
-	want, got := make(map[Identity]sums), make(map[Identity]sums)
+	want, got := make(map[core.Identity]sums), make(map[core.Identity]sums)
 	r.each(func(slot uint32, m *message) {
 		if m.state > MessageDead {
 			return
 		}
 		a := r.senders.of(slot)
-		name := Identity{r.boxes[m.box].NS, a.sender}
+		name := core.Identity{NS: r.boxes[m.box].NS, ID: a.sender}
 		v := want[name]
 		v.messages++
 		v.bytes += m.charge()

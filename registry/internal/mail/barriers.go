@@ -1,6 +1,10 @@
 package mail
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/core"
+)
 
 // A barrier is a pending message that hides the later messages of its mailbox from readers. A strict
 // message is one from the start, and an ordered message from its first nack. For an owner, two more
@@ -80,7 +84,7 @@ func (s *Store) lacksEarlier(device uint32, home *mailbox) bool {
 	}
 
 	inOrder := home.barriers
-	if s.core.Rules >= s.core.Needs.Reliable && !s.leases.IsPersonal(device) {
+	if s.core.Rules >= core.ReliableMailRules && !s.leases.IsPersonal(device) {
 		inOrder = home.pending
 	}
 	return !s.knowsLast(s.mailboxOf(device), inOrder)

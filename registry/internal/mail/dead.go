@@ -3,7 +3,7 @@ package mail
 import (
 	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // A retained dead letter counts against the limits of its mailbox, and ends only by its age or by a
@@ -118,7 +118,7 @@ func (r *mailroom) oldestDead(b *mailbox, n int) []uint32 {
 func (s *Store) Discard(ns, id string, messages []MessageID) Result {
 	b := s.currentMailbox(ns, id)
 	if !slices.ContainsFunc(messages, func(id MessageID) bool { return s.knows(b, id) }) {
-		return s.result(NoMessage)
+		return s.result(core.NoMessage)
 	}
 
 	discarded := 0
@@ -139,19 +139,19 @@ func (s *Store) Discard(ns, id string, messages []MessageID) Result {
 func (s *Store) Requeue(ns, id string, message MessageID) Result {
 	b := s.currentMailbox(ns, id)
 	if b == nil {
-		return s.result(NoMessage)
+		return s.result(core.NoMessage)
 	}
 	slot, known := s.find(b, message)
 	if !known || s.at(slot).state != MessageDead {
-		return s.result(NoMessage)
+		return s.result(core.NoMessage)
 	}
 	// A dead letter already counts for all other limits, and a retained one for these too.
 	if m := s.at(slot); m.marks&retained == 0 && !s.limits.admit(b, uint64(m.size)) {
-		return s.result(MailboxFull)
+		return s.result(core.MailboxFull)
 	}
 	s.core.NextRevision()
 	s.requeueMessage(b, slot)
-	return s.messageResult(OK, b, slot)
+	return s.messageResult(core.OK, b, slot)
 }
 
 // requeueMessage makes a dead letter a pending message with a new offset. Its records keep

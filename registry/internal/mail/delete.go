@@ -1,6 +1,10 @@
 package mail
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/core"
+)
 
 // MaxDeleted is how many messages and copies one Delete ends. It is part of the rules.
 const MaxDeleted = 5000
@@ -9,7 +13,7 @@ const MaxDeleted = 5000
 // Result.Acked is the number of messages that it ended, and Result.Pending the number that is left.
 func (s *Store) Delete(ns, id, owner, sender string) Result {
 	if s.entry.isBusy() {
-		return s.result(Busy)
+		return s.result(core.Busy)
 	}
 	var done Result
 	switch {
@@ -33,7 +37,7 @@ func (s *Store) Delete(ns, id, owner, sender string) Result {
 // DeleteAbandoned is Delete for both an owner without devices and an id, which may be empty.
 func (s *Store) DeleteAbandoned(ns, owner, id string) Result {
 	if s.entry.isBusy() {
-		return s.result(Busy)
+		return s.result(core.Busy)
 	}
 
 	var done Result
@@ -48,10 +52,10 @@ func (s *Store) DeleteAbandoned(ns, owner, id string) Result {
 func (s *Store) Cancel(ns, owner string, id MessageID) Result {
 	home := s.mailbox(ns, ownerMailbox+owner)
 	if !s.knows(home, id) {
-		return s.result(NoMessage)
+		return s.result(core.NoMessage)
 	}
 	if s.entry.isBusy() {
-		return s.result(Busy)
+		return s.result(core.Busy)
 	}
 	slot, _ := s.find(home, id)
 	done := Result{Message: s.describe(slot)}

@@ -3,8 +3,9 @@ package mail
 import (
 	"strings"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // The limits of Deliver.
@@ -81,19 +82,19 @@ func (s *Store) Deliver(p *Post, owner, service string) (Fanout, Result) {
 	if home != nil {
 		if slot, known := s.find(home, c.Message); known {
 			first := s.receipts[slot]
-			return first.Fanout, Result{Code: Duplicate, Revision: first.revision}
+			return first.Fanout, Result{Code: core.Duplicate, Revision: first.revision}
 		}
 	}
 	leases, code := c.recipients(s, home)
-	if code != OK {
+	if code != core.OK {
 		return Fanout{}, s.result(code)
 	}
 	if s.isEarly(p, home) {
-		return Fanout{}, s.result(NoMessage)
+		return Fanout{}, s.result(core.NoMessage)
 	}
 	leases, skipped, done := c.sortOut(s, home, leases)
 	blocked := s.blockedDevice(p, owner, home)
-	if code := c.admit(s, home, leases, blocked); code != OK {
+	if code := c.admit(s, home, leases, blocked); code != core.OK {
 		return Fanout{}, s.result(code)
 	}
 
@@ -119,18 +120,18 @@ func (s *Store) Deliver(p *Post, owner, service string) (Fanout, Result) {
 
 // recipients returns the slots of the leases whose mailboxes get the message, in an order that is
 // the same on every replica, or the code of a refusal. home may be nil.
-func (c *multicast) recipients(s *Store, home *mailbox) ([]uint32, Code) {
+func (c *multicast) recipients(s *Store, home *mailbox) ([]uint32, core.Code) {
 	if s.entry.isBusy() {
-		return nil, Busy
+		return nil, core.Busy
 	}
 	if c.Owner == "" {
 		members, scanned, ok := s.leases.Members(c.NS, c.Service, c.Sender)
 		if s.entry.scanned += scanned; !ok {
-			return nil, TooManyRecipients
+			return nil, core.TooManyRecipients
 		}
-		return members, OK
+		return members, core.OK
 	}
-	if code := c.checkWaiting(s, home); code != OK {
+	if code := c.checkWaiting(s, home); code != core.OK {
 		return nil, code
 	}
 	devices := s.leases.AppendDevices(nil, c.NS, c.Owner)
@@ -141,35 +142,35 @@ func (c *multicast) recipients(s *Store, home *mailbox) ([]uint32, Code) {
 		// The message must not overtake those that a new device is still to get.
 		if b := s.mailboxOf(slot); b != nil && b.behind {
 			if s.entry.isBusy() {
-				return nil, Busy
+				return nil, core.Busy
 			}
 			s.catchUp(b)
 		}
 	}
-	return devices, OK
+	return devices, core.OK
 }
 
 // checkWaiting checks the limits of an owner's mailbox, which may be nil.
-func (c *multicast) checkWaiting(s *Store, home *mailbox) Code {
+func (c *multicast) checkWaiting(s *Store, home *mailbox) core.Code {
 	limits, size := s.limits, uint64(len(c.Body.Data))
 	limits.Messages = min(limits.Messages, MaxWaiting)
 	if !limits.admit(home, size) {
-		return MailboxFull
+		return core.MailboxFull
 	}
 
 	used := c.waitingFromSender(s, home)
 	for _, b := range s.devicesWithDeadLetters(c.NS, c.Owner) {
 		if !s.limits.admit(b, size) { // the device cannot make space by reading
-			return MailboxFull
+			return core.MailboxFull
 		}
 		used = append(used, c.deadFromTicket(s, b)...)
 	}
 
 	size += s.bodyBytes(used)
 	if len(used) > 0 && (len(used) >= int(limits.Messages/SenderShare) || size > limits.Bytes/SenderShare) {
-		return SenderFull
+		return core.SenderFull
 	}
-	return OK
+	return core.OK
 }
 
 // waitingFromSender returns the messages with the same Body.From in an owner's mailbox, which may be nil.
@@ -225,7 +226,7 @@ func (c *multicast) sortOut(s *Store, home *mailbox, leases []uint32) (open []ui
 
 // admit makes space for the copies of some leases and of a blocked device, which may be nil. Each copy
 // counts like a message of its own, and an owner's original too.
-func (c *multicast) admit(s *Store, home *mailbox, leases []uint32, blocked *mailbox) Code {
+func (c *multicast) admit(s *Store, home *mailbox, leases []uint32, blocked *mailbox) core.Code {
 	size := len(c.Body.Data)
 	measure := func() (d demand) {
 		if c.Owner != "" {

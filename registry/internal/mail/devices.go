@@ -1,6 +1,10 @@
 package mail
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/core"
+)
 
 // A mailbox falls behind when its lease ends while it has copies, and when a device gets its id
 // while messages wait for the owner. It catches up in the same entry, unless that entry has too
@@ -107,7 +111,7 @@ func (r *mailroom) outlivesLease(slot uint32) bool {
 // of that owner has the id. Otherwise it returns nil.
 func (s *Store) offlineDevice(ns, owner string) *mailbox {
 	b := s.mailbox(ns, owner)
-	if b == nil || b.copies == 0 || s.core.Rules < s.core.Needs.Reliable {
+	if b == nil || b.copies == 0 || s.core.Rules < core.ReliableMailRules {
 		return nil
 	}
 	if _, holder := s.deviceOf(b); holder == owner {

@@ -3,7 +3,8 @@ package mail
 import (
 	"encoding/binary"
 
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // floorKey is the key of the KindMeta record with mailroom.floor.
@@ -13,7 +14,7 @@ func (s *Store) appendFloor(dst []byte) []byte {
 	return binary.AppendUvarint(append(dst, record.Version), s.floor)
 }
 
-func appendMailboxKey(dst []byte, name Identity) []byte {
+func appendMailboxKey(dst []byte, name core.Identity) []byte {
 	return append(record.AppendString(dst, name.NS), name.ID...)
 }
 

@@ -3,7 +3,7 @@ package mail
 import (
 	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // unlistMessages removes messages from the lists of their mailbox. They have to be all
@@ -177,7 +177,7 @@ func (s *Store) expireMail() {
 
 // endOverdue ends a message or a dead letter whose time is over, or makes a dead letter of the message.
 func (s *Store) endOverdue(slot uint32) {
-	if s.at(slot).state == MessageDead || s.core.Rules < s.core.Needs.Reliable {
+	if s.at(slot).state == MessageDead || s.core.Rules < core.ReliableMailRules {
 		s.expireMessage(slot)
 		return
 	}
@@ -216,7 +216,7 @@ func (s *Store) forgetTombstones() (forgotten int) {
 // tooManyTombstones reports whether the tombstones of all mailboxes take more memory than their
 // share.
 func (s *Store) tooManyTombstones() bool {
-	return s.core.Rules >= s.core.Needs.MailWeight && s.tombstoneWeight() > s.limits.TotalBytes/tombstoneShare
+	return s.core.Rules >= core.MailWeightRules && s.tombstoneWeight() > s.limits.TotalBytes/tombstoneShare
 }
 
 // oldestTombstoneEnd returns when the message of a mailbox's oldest tombstone ended.

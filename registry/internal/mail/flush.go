@@ -1,11 +1,14 @@
 package mail
 
-import "github.com/rollcall/rollcall/registry/internal/record"
+import (
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
+)
 
 // changes lists the changes of mailboxes and messages that the persisted state lacks.
 type changes struct {
-	mailboxes map[Identity]bool // mailboxes that changed; true: the persisted state has a record
-	messages  []uint32          // slots of messages that changed; a slot may be free, reused or gone since
+	mailboxes map[core.Identity]bool // mailboxes that changed; true: the persisted state has a record
+	messages  []uint32               // slots of messages that changed; a slot may be free, reused or gone since
 	bodies    map[BodyKey][]byte
 	reasons   map[BodyKey][]byte // nil: the reason was deleted
 	gone      []lostRecord
@@ -21,7 +24,7 @@ type lostRecord struct {
 }
 
 func newChanges() changes {
-	return changes{mailboxes: make(map[Identity]bool), bodies: make(map[BodyKey][]byte), reasons: make(map[BodyKey][]byte)}
+	return changes{mailboxes: make(map[core.Identity]bool), bodies: make(map[BodyKey][]byte), reasons: make(map[BodyKey][]byte)}
 }
 
 func (c *changes) mailboxChanged(b *mailbox) {
@@ -146,7 +149,7 @@ func keepKey(w *record.Writer, key BodyKey) []byte {
 	return w.Keep(append(w.Buffer(), key[:]...))
 }
 
-func (s *Store) putMailbox(w *record.Writer, name Identity, kept bool) {
+func (s *Store) putMailbox(w *record.Writer, name core.Identity, kept bool) {
 	b := s.mailbox(name.NS, name.ID)
 	if b == nil {
 		if kept {
@@ -195,7 +198,7 @@ func (s *Store) FlushSize() int { return s.unflushed.bytes }
 
 // AppendMeta appends the count of expired messages. The limits are stored with the registry's retention.
 func (s *Store) AppendMeta(dst []byte) []byte {
-	if s.core.Rules < s.core.Needs.Reliable {
+	if s.core.Rules < core.ReliableMailRules {
 		return dst
 	}
 	return record.AppendUvarints(dst, s.expired)

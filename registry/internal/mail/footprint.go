@@ -1,6 +1,6 @@
 package mail
 
-import "github.com/rollcall/rollcall/registry/internal/core"
+import "github.com/rollcall/rollcall/registry/core"
 
 // The footprints without bodies. TestUsageMatchesTheHeap in package registry checks them.
 var (

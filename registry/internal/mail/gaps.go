@@ -3,9 +3,10 @@ package mail
 import (
 	"encoding/binary"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
-	"github.com/rollcall/rollcall/registry/internal/record"
 	"github.com/rollcall/rollcall/registry/internal/slotset"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Gap is a range of offsets in which messages expired unread.
@@ -87,7 +88,7 @@ func (g forgottenGap) digest() uint64 {
 
 // keepGap remembers the gap of a mailbox that is about to be forgotten.
 func (s *Store) keepGap(b *mailbox) {
-	if s.core.Rules < s.core.Needs.MailGaps || b.forgotten.To == 0 {
+	if s.core.Rules < core.MailGapRules || b.forgotten.To == 0 {
 		return
 	}
 	g := forgottenGap{Gap: b.forgotten, name: b.name, revision: b.revision}

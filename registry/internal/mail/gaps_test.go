@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // emptyRegistry has no leases and no quotas.
@@ -18,11 +18,11 @@ func (emptyRegistry) OwnerMailLimit() uint64             { return NoOwnerLimit }
 // Two mailboxes whose identities have the same hash share one remembered gap. It is removed
 // completely, and the digest stays right.
 func TestGapsOfMailboxesWithTheSameHash(t *testing.T) {
-	shared := &core.State{Rules: 1, Needs: core.Levels{SpareNacked: 1, MailWeight: 1, MailGaps: 1, Senders: 4, Reliable: 7}}
+	shared := &core.State{Rules: 1}
 	s := New(shared, emptyRegistry{}, emptyRegistry{})
 	s.SetLimits(Limits{Idle: 1, TombstoneMS: 60_000})
 	send := func(id string) {
-		if r := s.Send(&Post{NS: "ns", TTL: 1000}, id); r.Code != OK {
+		if r := s.Send(&Post{NS: "ns", TTL: 1000}, id); r.Code != core.OK {
 			t.Fatalf("send to %s: code %d", id, r.Code)
 		}
 	}

@@ -1,6 +1,10 @@
 package mail
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/rollcall/rollcall/registry/core"
+)
 
 // Limits limits mailboxes and how long ended messages are remembered. Ages are in
 // cluster time. A field that is 0 takes the default, which stands beside it.
@@ -76,7 +80,7 @@ func (r *mailroom) tombstones() int { return r.live - r.deadlines.Len() }
 
 // usedBytes returns the bytes that Limits.TotalBytes limits.
 func (s *Store) usedBytes() uint64 {
-	if s.core.Rules < s.core.Needs.MailWeight {
+	if s.core.Rules < core.MailWeightRules {
 		return s.bodies + uint64(s.live)*messageOverhead
 	}
 	return s.weight()
@@ -129,15 +133,15 @@ func (d demand) add(b *mailbox, size int) demand {
 
 // checkCapacity checks a demand against the limit of all mail and the quota of a namespace. It assumes
 // that freed bytes of that namespace's mail are dropped first.
-func (s *Store) checkCapacity(ns string, d demand, freed uint64) Code {
-	if s.core.Rules < s.core.Needs.MailWeight {
+func (s *Store) checkCapacity(ns string, d demand, freed uint64) core.Code {
+	if s.core.Rules < core.MailWeightRules {
 		d.mailboxes = 0
 	}
 	switch quota := s.quotas.MailQuota(); {
 	case s.usedBytes()-freed+d.bytes+d.mailboxes > s.limits.TotalBytes:
-		return MailboxFull
+		return core.MailboxFull
 	case quota != 0 && s.used[ns]-freed+d.bytes > quota:
-		return OverQuota
+		return core.OverQuota
 	}
-	return OK
+	return core.OK
 }

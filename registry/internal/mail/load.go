@@ -7,8 +7,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // loading is what a load of mailboxes needs until all records are there.
@@ -39,7 +40,7 @@ func (t *tally) add(key BodyKey) {
 
 // LoadMeta reads what AppendMeta has appended.
 func (s *Store) LoadMeta(r *record.Reader) {
-	if s.core.Rules >= s.core.Needs.Reliable {
+	if s.core.Rules >= core.ReliableMailRules {
 		s.expired = r.Uvarint()
 	}
 }
@@ -87,7 +88,7 @@ func (s *Store) mailboxOfNumber(number uint64) *loadedMailbox {
 
 func (s *Store) loadMailbox(key []byte, r *record.Reader) error {
 	name := record.NewReader(key)
-	who := Identity{NS: name.Text()}
+	who := core.Identity{NS: name.Text()}
 	who.ID = string(name.Rest())
 	v := readMailbox(r)
 	if err := r.Err(); err != nil || name.Failed() {
@@ -98,7 +99,7 @@ func (s *Store) loadMailbox(key []byte, r *record.Reader) error {
 		return fmt.Errorf("two mailboxes have the number %d: %w", v.number, record.ErrInconsistent)
 	}
 	l.named = true
-	v.Identity, v.name, v.local = who, who.hash(), l.box.local
+	v.Identity, v.name, v.local = who, hashName(who), l.box.local
 	*l.box = v
 	s.names[who] = v.local
 	return nil

@@ -1,14 +1,14 @@
 package mail
 
-import "github.com/rollcall/rollcall/registry/internal/digest"
-
-// Identity names an id of a namespace.
-type Identity struct{ NS, ID string }
+import (
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/internal/digest"
+)
 
 // mailbox is a mailbox in memory. An empty one is kept for some time, so that no offset is
 // given twice.
 type mailbox struct {
-	Identity
+	core.Identity
 	name      uint64 // hash of the identity
 	number    uint64 // the revision at which it was opened; part of the keys of its records
 	local     uint32 // its index in mailroom.boxes
@@ -49,8 +49,8 @@ type mailbox struct {
 
 // openMailbox creates the mailbox of an id, with the current revision as its number.
 func (s *Store) openMailbox(ns, id string) *mailbox {
-	b := &mailbox{Identity: Identity{ns, id}, number: s.core.Revision, last: s.floor, revision: s.core.Revision}
-	b.name = b.hash()
+	b := &mailbox{Identity: core.Identity{NS: ns, ID: id}, number: s.core.Revision, last: s.floor, revision: s.core.Revision}
+	b.name = hashName(b.Identity)
 	b.forgotten = s.takeGap(b.name)
 	s.assignNumber(b)
 	s.names[b.Identity] = b.local
@@ -62,7 +62,9 @@ func (s *Store) openMailbox(ns, id string) *mailbox {
 }
 
 // hash returns the hash of an identity that the digest uses. It is the same on every node.
-func (i Identity) hash() uint64 { return digest.MixString(digest.MixString(0, i.NS), i.ID) }
+func hashName(name core.Identity) uint64 {
+	return digest.MixString(digest.MixString(0, name.NS), name.ID)
+}
 
 // isEmpty reports whether the mailbox has neither messages nor tombstones, and awaits none.
 func (b *mailbox) isEmpty() bool {

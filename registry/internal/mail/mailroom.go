@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"hash/maphash"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/internal/slotset"
 )
@@ -21,7 +22,7 @@ type mailroom struct {
 	deadlines slotset.Heap  // pending messages and dead letters, by until
 	boxes     []*mailbox
 	unused    []uint32 // free local numbers
-	names     map[Identity]uint32
+	names     map[core.Identity]uint32
 	aging     slotset.Heap      // mailboxes with tombstones, by the end of the oldest one
 	idle      slotset.Heap      // empty mailboxes, by their last change
 	behind    slotset.Heap      // mailboxes that await Store.catchUp, by number
@@ -53,7 +54,7 @@ func (r *mailroom) recordOccupied(b *mailbox) {
 }
 
 func (r *mailroom) init() {
-	r.names, r.first = make(map[Identity]uint32), make(map[uint32]uint64)
+	r.names, r.first = make(map[core.Identity]uint32), make(map[uint32]uint64)
 	r.failedAt = make(map[uint32]uint64)
 	r.used = make(map[string]uint64)
 	r.messages.init()
@@ -97,7 +98,7 @@ func (r *mailroom) hasOlderTombstone(a, b uint32) bool {
 
 // mailbox returns the mailbox of an id, or nil.
 func (r *mailroom) mailbox(ns, id string) *mailbox {
-	if n, ok := r.names[Identity{ns, id}]; ok {
+	if n, ok := r.names[core.Identity{NS: ns, ID: id}]; ok {
 		return r.boxes[n]
 	}
 	return nil

@@ -5,7 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Miss says that a mailbox has lost a message to a service: its copy was skipped, or is dead or expired.
@@ -40,7 +41,7 @@ func (s *Store) noteLostCopy(slot uint32) {
 
 // noteMiss records a miss in a mailbox, which may be nil. A full list merges its two oldest misses.
 func (s *Store) noteMiss(b *mailbox, service string) {
-	if b == nil || s.core.Rules < s.core.Needs.Misses {
+	if b == nil || s.core.Rules < core.MissRules {
 		return
 	}
 	s.changeMailbox(b, func(b *mailbox) {

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // The delay after which a nacked message is due again, in milliseconds. It doubles with
@@ -30,9 +30,9 @@ func (s *Store) Nack(ns, id string, messages []MessageID, f Failure) Result {
 	b := s.currentMailbox(ns, id)
 	slots, known := s.pendingAmong(b, messages)
 	if !known {
-		return s.result(NoMessage)
+		return s.result(core.NoMessage)
 	}
-	r := s.result(OK)
+	r := s.result(core.OK)
 	if slots = s.withoutRepeats(s.sortByOffset(slots), f.Attempt); len(slots) > 0 {
 		r.Revision = s.core.NextRevision()
 		r.Nacked, r.Dead = len(slots), s.countNacks(b, slots, f)

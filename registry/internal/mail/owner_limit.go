@@ -4,7 +4,7 @@ import (
 	"math"
 	"strings"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // This file enforces Quotas.OwnerMailLimit. registry.LimitOwnerMail describes its rules.
@@ -19,56 +19,56 @@ const (
 // admitMail makes space for a number of originals and copies with a body of that size, or returns
 // the code of a refusal. measure returns their demand. After Busy, the next attempt continues where
 // this one stopped.
-func (s *Store) admitMail(ns, sender string, size, originals, copies int, measure func() demand) Code {
+func (s *Store) admitMail(ns, sender string, size, originals, copies int, measure func() demand) core.Code {
 	isOwner, a := strings.HasPrefix(sender, SenderOwner), s.senders.find(ns, sender)
 	if !isOwner || a == nil {
 		a = new(account) // nothing to drop
 	}
 	d := measure()
-	if code := s.checkCapacity(ns, d, a.copyBytes()); code != OK {
+	if code := s.checkCapacity(ns, d, a.copyBytes()); code != core.OK {
 		return code
 	}
 	limit, each := s.quotas.OwnerMailLimit(), uint64(size)+ChargeOverhead
 	need := each * uint64(originals+copies)
 	switch {
 	case !s.quotas.AdmitsNamespace(ns):
-		return OverQuota
+		return core.OverQuota
 	case !isOwner:
-		return OK
+		return core.OK
 	case originals > 0 && a.kept+each > limit/2:
-		return OwnerWaitingFull
+		return core.OwnerWaitingFull
 	case a.kept+need > limit:
-		return OwnerMailTooLarge
+		return core.OwnerMailTooLarge
 	}
-	refusal := func() Code {
+	refusal := func() core.Code {
 		if a.bytes+need > limit {
-			return OwnerMailFull
+			return core.OwnerMailFull
 		}
 		return s.checkCapacity(ns, d, 0)
 	}
 	// A drop that empties a recipient's mailbox raises the demand. Measuring after each would be quadratic.
-	for ; refusal() != OK; d = measure() {
-		if code := s.dropCopies(a, refusal); code != OK {
+	for ; refusal() != core.OK; d = measure() {
+		if code := s.dropCopies(a, refusal); code != core.OK {
 			return code
 		}
 	}
-	return OK
+	return core.OK
 }
 
 // dropCopies drops the oldest copies of an account until refusal returns OK, which it must do at the
 // latest when none is left. At a copy that is in its grace period it returns the refusal.
-func (s *Store) dropCopies(a *account, refusal func() Code) Code {
-	for code := refusal(); code != OK; code = refusal() {
+func (s *Store) dropCopies(a *account, refusal func() core.Code) core.Code {
+	for code := refusal(); code != core.OK; code = refusal() {
 		oldest, _ := a.queue.First()
 		if s.isInGrace(s.at(oldest)) {
 			return code
 		}
 		if s.entry.isBusy() {
-			return Busy
+			return core.Busy
 		}
 		s.dropMessage(oldest)
 	}
-	return OK
+	return core.OK
 }
 
 // isInGrace reports whether a copy is pending since a send within CopyGraceMS.
@@ -108,7 +108,7 @@ type backlogs struct {
 
 func (s *Store) newBacklogs(ns string) backlogs {
 	l := backlogs{store: s, ns: ns, limit: NoOwnerLimit}
-	if s.core.Rules >= s.core.Needs.Senders {
+	if s.core.Rules >= core.SenderRules {
 		l.limit = s.quotas.OwnerMailLimit() / 2
 	}
 	return l

@@ -3,6 +3,8 @@ package mail
 import (
 	"encoding/binary"
 	"strings"
+
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // Two sets of rules say what a failure does. Mail for programs and devices is retried until its time is
@@ -21,7 +23,7 @@ const (
 // readerOf returns the reader of an id's mailbox. Below the level Reliable, all mail follows the
 // rules for people.
 func (s *Store) readerOf(b *mailbox) reader {
-	if s.core.Rules < s.core.Needs.Reliable {
+	if s.core.Rules < core.ReliableMailRules {
 		return personReader
 	}
 
@@ -78,7 +80,7 @@ func (r *mailroom) ownerOfCopy(slot uint32) string {
 
 // personalMarks returns the marks of a new message that is sent to a person's id or to a room.
 func (s *Store) personalMarks(isPersonal bool) mark {
-	if isPersonal && s.core.Rules >= s.core.Needs.Reliable {
+	if isPersonal && s.core.Rules >= core.ReliableMailRules {
 		return personal
 	}
 	return 0

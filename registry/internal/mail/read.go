@@ -1,5 +1,7 @@
 package mail
 
+import "github.com/rollcall/rollcall/registry/core"
+
 // Message describes a message or its tombstone.
 type Message struct {
 	ID       MessageID
@@ -80,7 +82,7 @@ type Query struct {
 func (s *Store) Messages(ns, id string, q Query, add func(Message)) Page {
 	b, after := s.mailbox(ns, id), q.After
 	if b == nil {
-		return Page{Next: after, Gap: s.forgottenGap(Identity{ns, id}, after)}
+		return Page{Next: after, Gap: s.forgottenGap(core.Identity{NS: ns, ID: id}, after)}
 	}
 	p := page{mail: s, free: q.Limit, now: q.Now, timely: q.Timely, Page: Page{Next: after}}
 	last := s.lastReadable(b)
@@ -166,11 +168,11 @@ func (r *mailroom) gap(b *mailbox, after, last uint64, overdue sequence) *Gap {
 }
 
 // forgottenGap returns the part after an offset of the gap of a forgotten mailbox, or nil.
-func (r *mailroom) forgottenGap(who Identity, after uint64) *Gap {
+func (r *mailroom) forgottenGap(who core.Identity, after uint64) *Gap {
 	if len(r.gaps.names) == 0 {
 		return nil
 	}
-	g := r.gaps.find(who.hash()).Gap
+	g := r.gaps.find(hashName(who)).Gap
 	if g.To <= after {
 		return nil
 	}
@@ -195,7 +197,7 @@ func (s *Store) Message(ns, id string, message MessageID) (Message, bool) {
 // that was requeued has outlived its original, so its state in the device's mailbox counts.
 func (s *Store) OwnerMessage(ns, owner string, message MessageID) (m Message, id string, known bool) {
 	m, known = s.Message(ns, ownerMailbox+owner, message)
-	if m.State == MessageExpired && s.core.Rules >= s.core.Needs.Reliable {
+	if m.State == MessageExpired && s.core.Rules >= core.ReliableMailRules {
 		requeued, _ := s.Message(ns, owner, message)
 		if requeued.State == MessagePending || requeued.State == MessageAcked {
 			return requeued, owner, true

@@ -1,27 +1,10 @@
 package mail
 
-// Code is the outcome of a command. registry.Code describes those of the same names.
-type Code uint8
-
-// The codes.
-const (
-	OK Code = iota
-	Duplicate
-	NoMessage
-	BeyondEnd
-	MailboxFull
-	OverQuota
-	SenderFull
-	TooManyRecipients
-	Busy
-	OwnerMailFull
-	OwnerWaitingFull
-	OwnerMailTooLarge
-)
+import "github.com/rollcall/rollcall/registry/core"
 
 // Result is what a command did.
 type Result struct {
-	Code     Code
+	Code     core.Code
 	Revision uint64  // of the change, or of the registry if nothing changed
 	Message  Message // of a Send or a Requeue
 	Acked    int     // messages that an Ack or a Delete ended
@@ -31,10 +14,10 @@ type Result struct {
 }
 
 // Accepted reports whether the command was applied, now or before.
-func (r *Result) Accepted() bool { return r.Code == OK || r.Code == Duplicate }
+func (r *Result) Accepted() bool { return r.Code == core.OK || r.Code == core.Duplicate }
 
-func (s *Store) result(code Code) Result { return Result{Code: code, Revision: s.core.Revision} }
+func (s *Store) result(code core.Code) Result { return Result{Code: code, Revision: s.core.Revision} }
 
-func (s *Store) messageResult(code Code, b *mailbox, slot uint32) Result {
+func (s *Store) messageResult(code core.Code, b *mailbox, slot uint32) Result {
 	return Result{Code: code, Revision: s.core.Revision, Message: s.describe(slot), Pending: len(b.pending)}
 }

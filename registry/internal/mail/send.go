@@ -3,7 +3,7 @@ package mail
 import (
 	"math"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // Post is a new message.
@@ -28,21 +28,21 @@ func (s *Store) Send(p *Post, id string) Result {
 	b := s.currentMailbox(p.NS, id)
 	if b != nil {
 		if slot, known := s.find(b, p.Message); known {
-			return s.messageResult(Duplicate, b, slot)
+			return s.messageResult(core.Duplicate, b, slot)
 		}
 	}
 	if !s.limits.admit(b, uint64(len(p.Body.Data))) {
-		return s.result(MailboxFull)
+		return s.result(core.MailboxFull)
 	}
 	if s.isEarly(p, b) {
-		return s.result(NoMessage)
+		return s.result(core.NoMessage)
 	}
 	measure := func() demand { return demand{}.add(b, len(p.Body.Data)) }
-	if code := s.admitMail(p.NS, p.Sender, len(p.Body.Data), 1, 0, measure); code != OK {
+	if code := s.admitMail(p.NS, p.Sender, len(p.Body.Data), 1, 0, measure); code != core.OK {
 		return s.result(code)
 	}
 	b = s.prepareMailbox(p.NS, id, b)
-	return s.messageResult(OK, b, s.addMessage(b, p, s.personalMarks(s.readerOf(b) == personReader)))
+	return s.messageResult(core.OK, b, s.addMessage(b, p, s.personalMarks(s.readerOf(b) == personReader)))
 }
 
 // prepareMailbox begins a change that fills the mailbox b of an id, and opens it if b is nil. Each

@@ -4,9 +4,10 @@ import (
 	"encoding/binary"
 	"strings"
 
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
-	"github.com/rollcall/rollcall/registry/internal/record"
 	"github.com/rollcall/rollcall/registry/internal/slotset"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // SenderOwner begins a sender that is the owner of a ticket. Quotas.OwnerMailLimit limits its mail.
@@ -47,13 +48,13 @@ type charge struct {
 type senderTable struct {
 	accounts []*account // nil for a free index
 	unused   []uint32
-	byName   map[Identity]*account
+	byName   map[core.Identity]*account
 	charges  column[charge] // by the slot of the message
 	order    slotset.Heap   // empty; the template of account.queue
 }
 
 func (t *senderTable) init(all *messages) {
-	t.byName = make(map[Identity]*account)
+	t.byName = make(map[core.Identity]*account)
 	before := func(a, b uint32) bool {
 		if x, y := all.at(a).isDroppable(), all.at(b).isDroppable(); x != y {
 			return x
@@ -69,7 +70,9 @@ func (t *senderTable) at(slot uint32) *charge { return t.charges.at(slot) }
 func (t *senderTable) of(slot uint32) *account { return t.accounts[t.at(slot).account] }
 
 // find returns the account of a sender, or nil.
-func (t *senderTable) find(ns, sender string) *account { return t.byName[Identity{ns, sender}] }
+func (t *senderTable) find(ns, sender string) *account {
+	return t.byName[core.Identity{NS: ns, ID: sender}]
+}
 
 // open returns the account of a sender, which it adds if there is none. The caller must add a message.
 func (t *senderTable) open(ns, sender string) *account {
@@ -82,7 +85,7 @@ func (t *senderTable) open(ns, sender string) *account {
 	} else {
 		a.local, t.accounts = uint32(len(t.accounts)), append(t.accounts, nil)
 	}
-	t.accounts[a.local], t.byName[Identity{a.ns, a.sender}] = a, a
+	t.accounts[a.local], t.byName[core.Identity{NS: a.ns, ID: a.sender}] = a, a
 	return a
 }
 
@@ -117,7 +120,7 @@ func (t *senderTable) remove(slot uint32, m *message) {
 		a.queue.Shrink()
 	}
 	if a.messages--; a.messages == 0 {
-		delete(t.byName, Identity{a.ns, a.sender})
+		delete(t.byName, core.Identity{NS: a.ns, ID: a.sender})
 		t.accounts[a.local] = nil
 		t.unused = append(t.unused, a.local)
 	}

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/rollcall/rollcall/registry/internal/digest"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // sharing lets the copies of a message use the body of their original. Bodies are in the persisted

@@ -5,7 +5,7 @@
 // [Store.Welcome] when a lease begins, and [Store.AbandonCopies] when it ends.
 package mail
 
-import "github.com/rollcall/rollcall/registry/internal/core"
+import "github.com/rollcall/rollcall/registry/core"
 
 // Store is the state of the topic, and a core.Topic. Methods that only read may run concurrently.
 type Store struct {
@@ -22,12 +22,12 @@ type Store struct {
 
 // entryWork is what the current entry has done so far. The counts bound its work.
 type entryWork struct {
-	notified []Identity // see TakeNotified
-	failed   []BodyKey  // see noteFailure
-	sent     int        // messages that were sent
-	ended    int        // messages that ended
-	copied   int        // messages that catchUp has looked at, or that were dropped
-	scanned  int        // leases of the services that got a Deliver
+	notified []core.Identity // see TakeNotified
+	failed   []BodyKey       // see noteFailure
+	sent     int             // messages that were sent
+	ended    int             // messages that ended
+	copied   int             // messages that catchUp has looked at, or that were dropped
+	scanned  int             // leases of the services that got a Deliver
 }
 
 // New returns an empty store with the default limits.
@@ -39,7 +39,7 @@ func New(shared *core.State, leases Leases, quotas Quotas) *Store {
 
 // TakeNotified returns the mailboxes whose readers should look again, because a message was sent,
 // requeued or nacked, or a barrier ended, since the last call. Call it after each entry.
-func (s *Store) TakeNotified() []Identity {
+func (s *Store) TakeNotified() []core.Identity {
 	notified := s.entry.notified
 	s.entry.notified = nil
 	return notified

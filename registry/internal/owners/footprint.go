@@ -1,6 +1,6 @@
 package owners
 
-import "github.com/rollcall/rollcall/registry/internal/core"
+import "github.com/rollcall/rollcall/registry/core"
 
 // The footprints with a name of 40 bytes. TestUsageMatchesTheHeap in package registry checks them.
 var (

@@ -10,10 +10,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/ordered"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Owner is a person who has live leases, or whose last sighting is kept. Only the Table writes its fields.

@@ -3,7 +3,8 @@ package policy
 import (
 	"encoding/binary"
 
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // The records are of record.KindMeta. Their keys begin with these prefixes.
@@ -62,7 +63,7 @@ func (s *Store) FlushSize() int { return s.unflushed.bytes }
 
 // AppendMeta appends all but the tokens and ticket keys, of which it appends the numbers.
 func (s *Store) AppendMeta(dst []byte) []byte {
-	if s.core.Rules < s.core.Needs.Tokens {
+	if s.core.Rules < core.TokenRules {
 		return dst
 	}
 	dst = binary.AppendUvarint(s.Limits.Quotas.Append(dst), uint64(len(s.tokens)))
@@ -70,16 +71,16 @@ func (s *Store) AppendMeta(dst []byte) []byte {
 	for _, f := range s.revokedFirst {
 		dst = binary.AppendVarint(append(dst, f.hash[:]...), f.at)
 	}
-	if s.core.Rules >= s.core.Needs.Namespaces {
+	if s.core.Rules >= core.NamespaceRules {
 		dst = binary.AppendUvarint(dst, uint64(s.Limits.MaxNamespaces))
 	}
-	if s.core.Rules >= s.core.Needs.TicketKeys {
+	if s.core.Rules >= core.TicketRules {
 		dst = binary.AppendVarint(binary.AppendUvarint(dst, uint64(len(s.ticketKeys))), s.keysTrustedFrom)
 	}
-	if s.core.Rules >= s.core.Needs.Removals {
+	if s.core.Rules >= core.RemovalRules {
 		dst = record.AppendStrings(dst, s.removedServers)
 	}
-	if s.core.Rules >= s.core.Needs.Senders {
+	if s.core.Rules >= core.SenderRules {
 		dst = binary.AppendUvarint(dst, s.Limits.OwnerMail)
 	}
 	return dst

@@ -4,7 +4,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // counts says how many records the persisted state must have.
@@ -12,23 +13,23 @@ type counts struct{ tokens, keyRecords uint64 }
 
 // LoadMeta reads what AppendMeta has appended.
 func (s *Store) LoadMeta(r *record.Reader) {
-	if s.core.Rules < s.core.Needs.Tokens {
+	if s.core.Rules < core.TokenRules {
 		return
 	}
 	s.Limits.Quotas, s.expected.tokens, s.trustedFrom = ReadQuotas(r), r.Uvarint(), r.Varint()
 	for range r.Count(len(Token{}.Hash)) {
 		s.revokedFirst = append(s.revokedFirst, revokedFirst{ReadHash(r), r.Varint()})
 	}
-	if s.core.Rules >= s.core.Needs.Namespaces {
+	if s.core.Rules >= core.NamespaceRules {
 		s.Limits.MaxNamespaces = r.Uvarint32()
 	}
-	if s.core.Rules >= s.core.Needs.TicketKeys {
+	if s.core.Rules >= core.TicketRules {
 		s.expected.keyRecords, s.keysTrustedFrom = r.Uvarint(), r.Varint()
 	}
-	if s.core.Rules >= s.core.Needs.Removals {
+	if s.core.Rules >= core.RemovalRules {
 		s.removedServers = r.Texts()
 	}
-	if s.core.Rules >= s.core.Needs.Senders {
+	if s.core.Rules >= core.SenderRules {
 		s.Limits.OwnerMail = r.Uvarint()
 	}
 }

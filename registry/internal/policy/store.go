@@ -3,7 +3,7 @@
 // changes takes a revision.
 package policy
 
-import "github.com/rollcall/rollcall/registry/internal/core"
+import "github.com/rollcall/rollcall/registry/core"
 
 // Store is the state of the topic, and a core.Topic. Methods that only read may run concurrently.
 type Store struct {
@@ -43,20 +43,6 @@ type Quotas struct {
 	// 128 bytes, so that empty messages are limited, too.
 	MailBytes uint64
 }
-
-// Code is the outcome of a change. With all but OK, nothing has changed.
-type Code uint8
-
-// The codes.
-const (
-	OK           Code = iota
-	Duplicate         // the change was made before
-	NotFound          // no token or key has the id
-	Taken             // another token has the id
-	Revoked           // the key was revoked, and cannot be added again
-	TooMany           // a limit of tokens or keys is reached
-	NoOtherAdmin      // only the first token can create tokens
-)
 
 // New returns an empty store.
 func New(shared *core.State) *Store {

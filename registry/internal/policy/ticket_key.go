@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/internal/lib/sorting"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 // The limits of ticket keys. They are part of the rules.
@@ -31,31 +32,31 @@ type TicketKey struct {
 }
 
 // AddTicketKey adds a key, with the time of the entry as CreatedAt.
-func (s *Store) AddTicketKey(k TicketKey) Code {
+func (s *Store) AddTicketKey(k TicketKey) core.Code {
 	k.CreatedAt, k.RevokedAt = s.core.Wall, 0
 	switch old, known := s.TicketKey(k.NS, k.ID); {
 	case known && old.RevokedAt != 0:
-		return Revoked
+		return core.Ended
 	case known:
-		return Duplicate
+		return core.Duplicate
 	case !s.addTicketKey(k):
-		return TooMany
+		return core.TooManyTokens
 	}
-	return OK
+	return core.OK
 }
 
 // RevokeTicketKey revokes a key.
-func (s *Store) RevokeTicketKey(ns, id string) Code {
+func (s *Store) RevokeTicketKey(ns, id string) core.Code {
 	k, known := s.TicketKey(ns, id)
 	switch {
 	case !known:
-		return NotFound
+		return core.NotFound
 	case k.RevokedAt != 0:
-		return Duplicate
+		return core.Duplicate
 	}
 	k.RevokedAt = max(1, s.core.Wall)
 	s.putTicketKey(k)
-	return OK
+	return core.OK
 }
 
 // TicketKey returns the key with an id, which may be revoked.

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
-	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // The limits of tokens. They are part of the rules.
@@ -59,33 +59,33 @@ type revokedFirst struct {
 }
 
 // CreateToken adds a token, with the time of the entry as CreatedAt and without RevokedAt.
-func (s *Store) CreateToken(t Token) Code {
+func (s *Store) CreateToken(t Token) core.Code {
 	old := s.tokens[t.ID]
 	switch {
 	case old != nil && old.Hash == t.Hash:
-		return Duplicate
+		return core.Duplicate
 	case old != nil:
-		return Taken
+		return core.Taken
 	case len(s.tokens) >= MaxTokens && !s.forgetOneEndedToken():
-		return TooMany
+		return core.TooManyTokens
 	}
 	t.CreatedAt, t.RevokedAt = s.core.Wall, 0
 	s.putToken(t, 0)
-	return OK
+	return core.OK
 }
 
 // RevokeToken revokes the token with an id.
-func (s *Store) RevokeToken(id string) Code {
+func (s *Store) RevokeToken(id string) core.Code {
 	t, known := s.Token(id)
 	switch {
 	case !known:
-		return NotFound
+		return core.NotFound
 	case t.RevokedAt != 0:
-		return Duplicate
+		return core.Duplicate
 	}
 	t.RevokedAt = max(1, s.core.Wall)
 	s.putToken(t, core.AddMS(s.core.ClusterMS, endedTokenMS))
-	return OK
+	return core.OK
 }
 
 // Token returns the token with an id, which may be revoked or expired. It does not allocate.
@@ -121,17 +121,17 @@ func (s *Store) FirstTokenRevokedAt(hash [32]byte) int64 {
 
 // RevokeFirstTokens revokes the first tokens with these hashes. A first token is derived from a secret
 // and is not stored.
-func (s *Store) RevokeFirstTokens(hashes [][32]byte) Code {
+func (s *Store) RevokeFirstTokens(hashes [][32]byte) core.Code {
 	if !slices.ContainsFunc(hashes, func(h [32]byte) bool { return s.FirstTokenRevokedAt(h) == 0 }) {
-		return Duplicate
+		return core.Duplicate
 	}
 	if !s.hasAdminToken() {
-		return NoOtherAdmin
+		return core.NoOtherAdmin
 	}
 	for _, hash := range hashes {
 		s.keepRevokedFirst(revokedFirst{hash, cmp.Or(s.FirstTokenRevokedAt(hash), max(1, s.core.Wall))})
 	}
-	return OK
+	return core.OK
 }
 
 // keepRevokedFirst puts a first token at the end of the revoked ones. A revocation names all

@@ -3,7 +3,7 @@ package policy
 import (
 	"testing"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/core"
 )
 
 func TestRevokedFirstTokensAreLimited(t *testing.T) {
@@ -11,7 +11,7 @@ func TestRevokedFirstTokensAreLimited(t *testing.T) {
 	s.CreateToken(Token{ID: "admin", Role: AdminRole})
 	inUse := [32]byte{1}
 	for i := range maxRevokedFirst + 1 {
-		if code := s.RevokeFirstTokens([][32]byte{{9, byte(i), byte(i >> 8)}, inUse}); code != OK {
+		if code := s.RevokeFirstTokens([][32]byte{{9, byte(i), byte(i >> 8)}, inUse}); code != core.OK {
 			t.Fatalf("revocation %d: code %d", i, code)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/record"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -61,7 +62,7 @@ func (n *Node) Rows(q registry.Query) (rows []registry.Row) {
 // View hides that of the nil backend.Node.
 func (n *Node) View(f func(*registry.Replica, time.Duration)) { n.Store.View(f) }
 
-func (n *Node) Record(kind registry.Kind, key []byte) ([]byte, bool, error) {
+func (n *Node) Record(kind record.Kind, key []byte) ([]byte, bool, error) {
 	record, known := n.Replica.Record(kind, key)
 	return record, known, nil
 }

@@ -12,7 +12,7 @@ type Kind uint8
 const (
 	KindMeta Kind = iota + 1
 	KindLease
-	KindCertificate
+	KindEndRecord
 	KindEvent
 	KindMailbox
 	KindMessage

@@ -1,6 +1,6 @@
 package core
 
-import "github.com/rollcall/rollcall/registry/internal/record"
+import "github.com/rollcall/rollcall/registry/record"
 
 // Topic is a part of the replicated state with a package of its own, such as mail. Package registry
 // applies the topic's commands by its other methods, and does everything else through these.

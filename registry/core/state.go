@@ -1,5 +1,5 @@
 // Package core has what all topics of the registry share: the position in the log, the clocks, the
-// rules level and the digest.
+// rules levels, the digest and the result codes.
 package core
 
 import "math"
@@ -15,8 +15,7 @@ type State struct {
 	Rules     uint32 // rules level
 	// Sum is the sum of the hashes of all records, from which the digest is made. Code that changes
 	// a record subtracts its old hash and adds the new one.
-	Sum   uint64
-	Needs Levels // constant
+	Sum uint64
 }
 
 // NextRevision counts one change and returns its revision.

@@ -1,0 +1,4 @@
+package core
+
+// Identity names an id of a namespace.
+type Identity struct{ NS, ID string }
