@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // BenchmarkBrowse is one request beside a service of 300,000 leases (3,000 with -short), a third as
@@ -19,13 +20,13 @@ func BenchmarkBrowse(b *testing.B) {
 	node := backendtest.New(0)
 	node.Apply(&registry.Serve{Term: 1, ClusterID: "c1"})
 	for i := range 30 {
-		node.Apply(&registry.Grant{NS: "quiet", ID: fmt.Sprint("q-", i), TTL: 10_000, Spec: registry.Spec{Service: "pay"}})
+		node.Apply(&registry.Grant{NS: "quiet", ID: fmt.Sprint("q-", i), TTL: 10_000, Spec: lease.Spec{Service: "pay"}})
 	}
 	for i := range count + count/3 {
 		id := fmt.Sprintf("checkout-frontend-production-eu-west-1-7d9c6b5f48-%d", uint32(i)*2_654_435_761)
-		granted := node.Apply(&registry.Grant{NS: "default", ID: id, TTL: 10_000, Spec: registry.Spec{
+		granted := node.Apply(&registry.Grant{NS: "default", ID: id, TTL: 10_000, Spec: lease.Spec{
 			Service: "web", Address: fmt.Sprintf("10.%d.%d.%d", i>>16, byte(i>>8), byte(i)), Port: 8080,
-			Tags: []string{"v2", "eu"}, Meta: []registry.Pair{{Key: "zone", Value: "a"}},
+			Tags: []string{"v2", "eu"}, Meta: []lease.Pair{{Key: "zone", Value: "a"}},
 		}})
 		if i%4 == 0 {
 			node.Apply(&registry.Leave{NS: "default", ID: id, Epoch: granted.Results[0].Lease.Epoch})

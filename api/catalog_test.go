@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func newCatalogServer(t *testing.T) (*node, *client) {
@@ -66,7 +67,7 @@ func TestAFullCatalogTakesOnlyChangesOfStoredRecords(t *testing.T) {
 		put("web", "").is(200)
 		large := strings.Repeat("x", catalog.MaxRecordBytes)
 		for i := range catalog.MaxTotalBytes / catalog.MaxRecordBytes {
-			n.do(&registry.Grant{NS: catalog.RecordNS(wire.DefaultNS), ID: fmt.Sprint("check/", i), TTL: 10_000, Spec: registry.Spec{Address: large}})
+			n.do(&registry.Grant{NS: catalog.RecordNS(wire.DefaultNS), ID: fmt.Sprint("check/", i), TTL: 10_000, Spec: lease.Spec{Address: large}})
 		}
 		put("db", "").refuses(wire.CodeQuotaExceeded)
 		put("web", `{"ID":"c","Output":"down"}`).is(200)

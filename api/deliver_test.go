@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const (
@@ -21,7 +22,7 @@ func newDeliveryServer(t *testing.T) (*node, *client) {
 }
 
 func (n *node) grantDevice(id, owner, service string) {
-	n.do(&registry.Grant{NS: wire.DefaultNS, ID: id, TTL: 60_000, Spec: registry.Spec{Owner: owner, Service: service}})
+	n.do(&registry.Grant{NS: wire.DefaultNS, ID: id, TTL: 60_000, Spec: lease.Spec{Owner: owner, Service: service}})
 }
 
 func TestMessageWaitsForAnOwner(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 type targetGroup struct {
@@ -81,7 +82,7 @@ func TestOnlyHostsBecomeTargets(t *testing.T) {
 		"", "a/b", "u@a", "a?b", "a#b", "a b", "a%2f", `a"`, `a\b`, "a:b", "u@a:80", "http://a:80", ":80", "0.0.0.0:80", "http://a", "[a]", "[]", "[", ".", "a..b", "é", "fe80::1%eth0", "0.0.0.0", "::",
 	} {
 		// Past the API, which would fill in the unspecified hosts.
-		spec := registry.Spec{Service: "web", Address: address, Port: 80}
+		spec := lease.Spec{Service: "web", Address: address, Port: 80}
 		n.do(&registry.Grant{NS: wire.DefaultNS, ID: fmt.Sprint("w", i), TTL: 10_000, Spec: spec})
 	}
 	c.register("no-port", `{"service":"web","address":"a"}`)
@@ -193,7 +194,7 @@ func TestLongListsArePagedSharedAndLimited(t *testing.T) {
 	c := serve(t, api.Config{Node: n})
 	addLeases := func(service string, count int) {
 		for i := range count {
-			n.do(&registry.Grant{NS: "default", ID: fmt.Sprint(service, i), TTL: 10_000, Spec: registry.Spec{Service: service, Address: "a", Port: 80}})
+			n.do(&registry.Grant{NS: "default", ID: fmt.Sprint(service, i), TTL: 10_000, Spec: lease.Spec{Service: service, Address: "a", Port: 80}})
 		}
 	}
 	first := c.register("first", webAt("a"))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func (s stage) listEvents(query string) wire.Events {
@@ -29,16 +30,16 @@ func (s stage) wantEvents(query, want string) {
 
 // playEvents ends leases in every way, at the seconds 1 to 8.
 func (s stage) playEvents() {
-	s.start("a", registry.Spec{Service: "web", Owner: "ann"})
-	s.start("b", registry.Spec{Service: "web"})
-	s.start("c", registry.Spec{Service: "pay", Tags: []string{"eu"}, Meta: []registry.Pair{{Key: "k", Value: "v"}}})
-	s.start("d", registry.Spec{})
+	s.start("a", lease.Spec{Service: "web", Owner: "ann"})
+	s.start("b", lease.Spec{Service: "web"})
+	s.start("c", lease.Spec{Service: "pay", Tags: []string{"eu"}, Meta: []lease.Pair{{Key: "k", Value: "v"}}})
+	s.start("d", lease.Spec{})
 	for _, step := range []string{"a expired", "b left", "c critical", "c updated", "c failed", "d draining"} {
 		id, state, _ := strings.Cut(step, " ")
 		s.put(id, state)
 	}
 	s.advance(time.Second)
-	s.start("d", registry.Spec{})
+	s.start("d", lease.Spec{})
 	s.put("d", "evicted")
 }
 
@@ -90,9 +91,9 @@ func TestEndsAreListedAfterTheirEventsWereDropped(t *testing.T) {
 func TestEventCursorNeitherRepeatsNorSkips(t *testing.T) {
 	const count = 60
 	s := newStage(t, registry.Retention{EventMax: 80})
-	parent := registry.Parent{ID: "host", Epoch: s.start("host", registry.Spec{})}
+	parent := lease.Parent{ID: "host", Epoch: s.start("host", lease.Spec{})}
 	for i := range count {
-		spec := registry.Spec{}
+		spec := lease.Spec{}
 		if i%3 == 0 { // end records of children are in a list of their own
 			spec.Parent = parent
 		}
@@ -108,7 +109,7 @@ func TestEventCursorNeitherRepeatsNorSkips(t *testing.T) {
 			}
 			next--
 		}
-		s.start("late", registry.Spec{}) // new events come, and old ones are dropped
+		s.start("late", lease.Spec{}) // new events come, and old ones are dropped
 		s.put("late", "expired")
 		if cursor = page.NextCursor; cursor != "" {
 			s.client.do("GET", "/v1/events?cursor="+cursor, "").invalid("cursor")

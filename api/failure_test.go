@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // leavePath registers an id, and returns the path by which its holder leaves.
@@ -53,7 +54,7 @@ func TestLeaveAsFailed(t *testing.T) {
 func TestCriticalCheckIsOnLeaseAndEndRecord(t *testing.T) {
 	n, c := newServer(t)
 	n.apply(&registry.Grant{
-		NS: "default", ID: "a", TTL: 10_000, Draining: true, Spec: registry.Spec{Check: registry.CheckResult{Critical: true, Output: "disk full"}},
+		NS: "default", ID: "a", TTL: 10_000, Draining: true, Spec: lease.Spec{Check: lease.CheckResult{Critical: true, Output: "disk full"}},
 	})
 	lease := into[wire.Lease](c.do("GET", "/v1/leases/a", "").is(200))
 	end := into[wire.Certificate](c.do("DELETE", "/v1/leases/a?evict=true", "").is(200))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func (n *node) passDays(days int) {
@@ -18,16 +19,16 @@ func (n *node) passDays(days int) {
 
 func TestOwnersAreListedInPages(t *testing.T) {
 	testPeople(t, func(t *testing.T, s *ticketServer) {
-		device := func(ns, id, owner string, status registry.Status) uint64 {
-			return s.node.do(&registry.Grant{NS: ns, ID: id, TTL: 120_000, Spec: registry.Spec{Owner: owner}, Choice: &registry.Choice{Status: status}}).Lease.Epoch
+		device := func(ns, id, owner string, status lease.Status) uint64 {
+			return s.node.do(&registry.Grant{NS: ns, ID: id, TTL: 120_000, Spec: lease.Spec{Owner: owner}, Choice: &registry.Choice{Status: status}}).Lease.Epoch
 		}
-		device("chat", "a", "Jo Doe", registry.StatusBusy)
-		s.node.do(&registry.Leave{NS: "chat", ID: "b", Epoch: device("chat", "b", "bob", registry.StatusOnline)})
-		device("chat", "c", "cem", registry.StatusOnline)
-		device("chat", "d", "di", registry.StatusOnline)
-		device("chat", "d2", "di", registry.StatusInvisible)
-		device("chat", "e", "never-visible", registry.StatusInvisible)
-		device("other", "f", "fay", registry.StatusOnline)
+		device("chat", "a", "Jo Doe", lease.StatusBusy)
+		s.node.do(&registry.Leave{NS: "chat", ID: "b", Epoch: device("chat", "b", "bob", lease.StatusOnline)})
+		device("chat", "c", "cem", lease.StatusOnline)
+		device("chat", "d", "di", lease.StatusOnline)
+		device("chat", "d2", "di", lease.StatusInvisible)
+		device("chat", "e", "never-visible", lease.StatusInvisible)
+		device("other", "f", "fay", lease.StatusOnline)
 		s.do("POST", "/v1/owners/bob/messages?ns=chat", `{"body":1}`, showing(s.first)).is(201)
 
 		expect := func(query string, who wire.Credential, want string) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestOperatorForgetsAnOfflineOwner(t *testing.T) {
@@ -19,7 +20,7 @@ func TestOperatorForgetsAnOfflineOwner(t *testing.T) {
 			}
 		}
 
-		device := s.node.do(&registry.Grant{NS: "chat", ID: "valve", TTL: 60_000, Spec: registry.Spec{Owner: "valve"}}).Lease
+		device := s.node.do(&registry.Grant{NS: "chat", ID: "valve", TTL: 60_000, Spec: lease.Spec{Owner: "valve"}}).Lease
 		s.do("POST", "/v1/owners/valve/messages?ns=chat", `{"body":1}`, admin).is(201)
 		s.do("POST", "/v1/mailboxes/valve/messages?ns=chat", `{"body":2}`, admin).is(201)
 		if p := s.do("DELETE", path, "", admin).refuses(wire.CodeIDTaken); p.Holder.Epoch != device.Epoch {

@@ -26,6 +26,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/telemetry"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -56,8 +57,8 @@ var dimensions = []dimension{
 	}},
 }
 
-func serviceSpec(service string, i int) registry.Spec {
-	return registry.Spec{Service: service, Address: fmt.Sprintf("10.%d.%d.%d", i>>16, byte(i>>8), byte(i)), Port: 80, Tags: []string{"eu"}}
+func serviceSpec(service string, i int) lease.Spec {
+	return lease.Spec{Service: service, Address: fmt.Sprintf("10.%d.%d.%d", i>>16, byte(i>>8), byte(i)), Port: 80, Tags: []string{"eu"}}
 }
 
 // addGone adds an id that never returns: a person's device in a room with mail, or the holder of a
@@ -66,7 +67,7 @@ func (w *world) addGone(i int) {
 	id := fmt.Sprint("gone-", i, ":1")
 	var epoch uint64
 	if i%2 == 0 {
-		epoch = w.grant("default", id, registry.Spec{Service: fmt.Sprint("room", i), Owner: fmt.Sprint("person", i)})
+		epoch = w.grant("default", id, lease.Spec{Service: fmt.Sprint("room", i), Owner: fmt.Sprint("person", i)})
 		w.do(&registry.Send{NS: "default", ID: id, Message: registry.MessageID{1}, TTL: 3_600_000, Body: registry.Body{Data: []byte("1")}})
 		w.do(&registry.Ack{NS: "default", ID: id, Messages: []registry.MessageID{{1}}})
 	} else {
@@ -94,7 +95,7 @@ func (w *world) check(err error) {
 	}
 }
 
-func (w *world) grant(ns, id string, spec registry.Spec) (epoch uint64) {
+func (w *world) grant(ns, id string, spec lease.Spec) (epoch uint64) {
 	return w.do(&registry.Grant{NS: ns, ID: id, TTL: 3_600_000, Spec: spec}).Lease.Epoch
 }
 
@@ -117,9 +118,9 @@ func newWorld(t testing.TB, n int, grown ...dimension) (w *world, closeWorld fun
 	}
 	w.do(&registry.Evict{NS: "default", ID: "pay-0"})
 	w.grant("quiet", "pay-1", serviceSpec("pay", 1))
-	w.grant("default", "phone", registry.Spec{Owner: "ann"})
+	w.grant("default", "phone", lease.Spec{Owner: "ann"})
 	w.values["tick"] = w.grant("default", "tick", serviceSpec("tick", 0))
-	w.values["agent"] = w.grant("default", "agent:m1", registry.Spec{Service: "rollcall-agent"})
+	w.values["agent"] = w.grant("default", "agent:m1", lease.Spec{Service: "rollcall-agent"})
 	w.values["holder"] = w.send(`PUT /v1/leases/a-lock:1 {"lock":"a-lock"}`).field("epoch")
 	w.send(`PATCH /v1/leases/web-2 {"epoch":$web,"state":"draining"}`)
 	w.values["letter"] = w.send(`POST /v1/mailboxes/pay-1/messages {"body":1}`).field("id")

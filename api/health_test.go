@@ -8,10 +8,11 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func (n *node) grantInstance(ns, service, id string) {
-	spec := registry.Spec{Service: service, Port: 80, Meta: []registry.Pair{{Key: "zone", Value: "a"}}}
+	spec := lease.Spec{Service: service, Port: 80, Meta: []lease.Pair{{Key: "zone", Value: "a"}}}
 	n.do(&registry.Grant{NS: ns, ID: id, TTL: 60_000, Spec: spec})
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // evaluate commits the incidents, as a new leader would.
@@ -25,7 +26,7 @@ func (n *node) evaluate() {
 
 // kill registers an id and evicts it.
 func (n *node) kill(ns, id, service string) {
-	n.do(&registry.Grant{NS: ns, ID: id, TTL: 60_000, Spec: registry.Spec{Service: service}})
+	n.do(&registry.Grant{NS: ns, ID: id, TTL: 60_000, Spec: lease.Spec{Service: service}})
 	n.do(&registry.Evict{NS: ns, ID: id})
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // stage changes the leases of a node's default namespace.
@@ -33,14 +34,14 @@ func (s stage) apply(cmd registry.Command) registry.Result {
 	return result
 }
 
-func (s stage) start(id string, spec registry.Spec) uint64 {
+func (s stage) start(id string, spec lease.Spec) uint64 {
 	s.t.Helper()
 	return s.apply(&registry.Grant{NS: "default", ID: id, TTL: 3_600_000, Spec: spec}).Lease.Epoch
 }
 
 func (s stage) epochOf(id string) (epoch uint64) {
 	s.View(func(r *registry.Replica, _ time.Duration) {
-		l, _ := r.Lease("default", id)
+		l, _ := r.Leases().Get("default", id)
 		epoch = l.Epoch
 	})
 	return epoch
@@ -61,11 +62,11 @@ func (s stage) put(id, state string) {
 	case "held":
 		s.holdLeases(epoch)
 	case "critical":
-		s.apply(&registry.Patch{NS: "default", ID: id, Epoch: epoch, State: new(registry.Draining), Check: &registry.CheckResult{Critical: true, Output: "disk full"}})
+		s.apply(&registry.Patch{NS: "default", ID: id, Epoch: epoch, State: new(lease.Draining), Check: &lease.CheckResult{Critical: true, Output: "disk full"}})
 	case "updated":
 		s.apply(&registry.Patch{NS: "default", ID: id, Epoch: epoch, Address: new(fmt.Sprint("host-", s.Revision()))})
 	default:
-		to, _ := registry.ParseLeaseState(state)
+		to, _ := lease.ParseState(state)
 		s.apply(&registry.Patch{NS: "default", ID: id, Epoch: epoch, State: &to})
 	}
 }
@@ -125,15 +126,15 @@ func (s stage) wantPeriods(query, want string) {
 func TestInstancesThatNeedAttentionComeFirst(t *testing.T) {
 	s := newStage(t, registry.Retention{})
 	for i := 1; i <= 11; i++ {
-		s.start(fmt.Sprint("w", i), registry.Spec{Service: "web", Tags: []string{fmt.Sprint("t", i%2)}, Owner: fmt.Sprint("o", i%3)})
+		s.start(fmt.Sprint("w", i), lease.Spec{Service: "web", Tags: []string{fmt.Sprint("t", i%2)}, Owner: fmt.Sprint("o", i%3)})
 	}
-	s.start("loner", registry.Spec{})
+	s.start("loner", lease.Spec{})
 	s.grantFor("other", "foreign", 60_000)
 	for _, step := range []string{"w1 left", "w3 expired", "w4 failed", "w5 evicted", "w6 draining", "w7 held", "w8 critical", "w11 expired"} {
 		id, state, _ := strings.Cut(step, " ")
 		s.put(id, state)
 	}
-	s.start("w11", registry.Spec{Service: "api"})
+	s.start("w11", lease.Spec{Service: "api"})
 	for query, want := range map[string]string{
 		"service=web":                                "w5:evicted w4:failed w3:expired w8:critical w7:held w6:draining w2:alive w9:alive w10:alive w1:left of 10",
 		"service=web&offset=2&limit=2":               "w3:expired w8:critical of 10",
@@ -160,9 +161,9 @@ func TestInstancesThatNeedAttentionComeFirst(t *testing.T) {
 
 func TestDeadInstanceOutlivesItsEvents(t *testing.T) {
 	s := newStage(t, registry.Retention{EventMax: 10})
-	s.start("pay-1", registry.Spec{Service: "pay", Address: "10.0.0.1", Port: 80, Tags: []string{"eu"}, Meta: []registry.Pair{{Key: "zone", Value: "a"}}})
-	s.start("steady", registry.Spec{Service: "steady"})
-	s.start("changed", registry.Spec{Service: "changed"})
+	s.start("pay-1", lease.Spec{Service: "pay", Address: "10.0.0.1", Port: 80, Tags: []string{"eu"}, Meta: []lease.Pair{{Key: "zone", Value: "a"}}})
+	s.start("steady", lease.Spec{Service: "steady"})
+	s.start("changed", lease.Spec{Service: "changed"})
 	s.put("pay-1", "expired")
 	s.put("changed", "draining")
 	s.advance(time.Second)
@@ -182,13 +183,13 @@ func TestDeadInstanceOutlivesItsEvents(t *testing.T) {
 
 func TestInstancePeriodsFollowItsEvents(t *testing.T) {
 	s := newStage(t, registry.Retention{})
-	s.start("a", registry.Spec{})
+	s.start("a", lease.Spec{})
 	for _, state := range []string{"updated", "critical", "alive", "held", "expired"} {
 		s.put("a", state)
 	}
 	for range 2 {
 		s.advance(time.Second)
-		s.start("a", registry.Spec{})
+		s.start("a", lease.Spec{})
 	}
 	s.put("a", "draining")
 	s.put("a", "failed")
@@ -199,13 +200,13 @@ func TestInstancePeriodsFollowItsEvents(t *testing.T) {
 
 func TestInstancePeriodsAreBounded(t *testing.T) {
 	s := newStage(t, registry.Retention{})
-	s.start("chatty", registry.Spec{Service: "chatty"})
+	s.start("chatty", lease.Spec{Service: "chatty"})
 	for range 200 {
 		s.put("chatty", "updated")
 	}
 	s.wantPeriods("service=chatty", "kept since 73, alive 73-")
 	for range 50 {
-		s.start("flappy", registry.Spec{Service: "flappy"})
+		s.start("flappy", lease.Spec{Service: "flappy"})
 		s.put("flappy", "expired")
 	}
 	in := s.listInstances("service=flappy").Instances[0]
@@ -216,9 +217,9 @@ func TestInstancePeriodsAreBounded(t *testing.T) {
 
 func TestChildrenAreListedUnderTheirParent(t *testing.T) {
 	s := newStage(t, registry.Retention{})
-	parent := registry.Parent{ID: "host", Epoch: s.start("host", registry.Spec{Service: "hosts"})}
+	parent := lease.Parent{ID: "host", Epoch: s.start("host", lease.Spec{Service: "hosts"})}
 	for _, id := range []string{"c1", "c2", "c3"} {
-		s.start(id, registry.Spec{Service: "jobs", Parent: parent})
+		s.start(id, lease.Spec{Service: "jobs", Parent: parent})
 	}
 	s.put("c3", "failed")
 	s.wantInstances("", "c3:failed host:alive of 2")
@@ -237,10 +238,10 @@ func TestChildrenAreListedUnderTheirParent(t *testing.T) {
 
 func TestParentHidesNoChildInAnotherState(t *testing.T) {
 	s := newStage(t, registry.Retention{})
-	s.start("old", registry.Spec{Parent: registry.Parent{ID: "host", Epoch: s.start("host", registry.Spec{})}})
+	s.start("old", lease.Spec{Parent: lease.Parent{ID: "host", Epoch: s.start("host", lease.Spec{})}})
 	s.put("host", "expired")
-	parent := registry.Parent{ID: "host", Epoch: s.start("host", registry.Spec{})}
-	s.start("well", registry.Spec{Parent: parent})
+	parent := lease.Parent{ID: "host", Epoch: s.start("host", lease.Spec{})}
+	s.start("well", lease.Spec{Parent: parent})
 	s.wantInstances("", "old:expired host:alive of 2")
 	s.put("host", "draining")
 	s.wantInstances("state=alive", "well:alive of 1")
@@ -250,7 +251,7 @@ func TestPagesOfALargeServiceHaveEveryInstanceOnce(t *testing.T) {
 	const count = 5000 // several steps of leases, and of end records
 	s := newStage(t, registry.Retention{})
 	for i := range count {
-		if s.start(fmt.Sprint("w", i), registry.Spec{Service: "web"}); i < count/2 {
+		if s.start(fmt.Sprint("w", i), lease.Spec{Service: "web"}); i < count/2 {
 			s.apply(&registry.Evict{NS: "default", ID: fmt.Sprint("w", i)})
 		}
 	}

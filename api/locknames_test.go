@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // freeLockName has a space, which a query also has for an unescaped plus, and begins like a host name with a domain.
@@ -17,7 +18,7 @@ const freeLockName = "db1.orders/10 42"
 var freeLockKey = lockname.Key(freeLockName)
 
 func (n *node) contendByName(name, suffix string) {
-	spec := registry.Spec{Meta: []registry.Pair{{Key: lockname.MetaKey, Value: name}}}
+	spec := lease.Spec{Meta: []lease.Pair{{Key: lockname.MetaKey, Value: name}}}
 	n.do(&registry.Contend{Grant: registry.Grant{NS: "default", ID: freeLockKey + ":" + suffix, TTL: 60_000, Spec: spec}, Limit: 1})
 }
 
@@ -62,10 +63,10 @@ func TestLocksAreListedAndFoundByName(t *testing.T) {
 
 func TestSearchFindsMachinesAndSkipsFlags(t *testing.T) {
 	s := newStage(t, registry.Retention{})
-	s.start("db1-exporter", registry.Spec{})
-	s.start("agent:db1", registry.Spec{Service: "rollcall-agent"})
-	s.start("member", registry.Spec{Service: "lobby", Owner: "ann"})
-	s.start("typed", registry.Spec{Service: "lobby", Owner: "ann", Tags: []string{"flag:typing"}})
+	s.start("db1-exporter", lease.Spec{})
+	s.start("agent:db1", lease.Spec{Service: "rollcall-agent"})
+	s.start("member", lease.Spec{Service: "lobby", Owner: "ann"})
+	s.start("typed", lease.Spec{Service: "lobby", Owner: "ann", Tags: []string{"flag:typing"}})
 	s.put("typed", "left")
 
 	s.wantMatches("q=db1", "id:agent:db1! id:db1-exporter of 2")

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func (s *ticketServer) mailUsage(query string, who wire.Credential) wire.MailUsage {
@@ -21,7 +22,7 @@ func (s *ticketServer) mailUsage(query string, who wire.Credential) wire.MailUsa
 func TestOwnerMailIsLimitedOnEveryTransport(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
 		for i := range 300 {
-			s.node.do(&registry.Grant{NS: "chat", ID: fmt.Sprint(i), TTL: 120_000, Spec: registry.Spec{Owner: fmt.Sprint("idle", i), Service: "lobby"}})
+			s.node.do(&registry.Grant{NS: "chat", ID: fmt.Sprint(i), TTL: 120_000, Spec: lease.Spec{Owner: fmt.Sprint("idle", i), Service: "lobby"}})
 		}
 		ann, ticket := s.connect("ann", joining("lobby")), bearing(s.sign("ann", joining("lobby")))
 		text := strings.Repeat("x", 65_000)
@@ -46,7 +47,7 @@ func TestRefusedSendNamesTheQuota(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
 		s.node.do(&registry.SetQuotas{Quotas: registry.Quotas{MailBytes: 200}})
 		s.node.do(&registry.LimitNamespaces{Max: 1})
-		s.node.do(&registry.Grant{NS: "shop", ID: "worker", TTL: 120_000, Spec: registry.Spec{Service: "lobby"}})
+		s.node.do(&registry.Grant{NS: "shop", ID: "worker", TTL: 120_000, Spec: lease.Spec{Service: "lobby"}})
 		s.do("POST", "/v1/mailboxes/worker/messages?ns=shop", `{"body":1}`, showing(s.first)).is(201)
 		for path, want := range map[string]string{
 			"/v1/mailboxes/worker/messages?ns=shop": "rollcall mail usage",
@@ -68,7 +69,7 @@ func TestOperatorSeesAndDeletesMail(t *testing.T) {
 		admin, eve := showing(s.first), bearing(s.sign("eve", object{"send": []string{"*"}}))
 		// Mail that was stored below rules level 4 has no sender.
 		s.node.do(&registry.Deliver{NS: "chat", Owner: "never", Message: registry.MessageID{1}, TTL: 60_000, Body: registry.Body{Data: []byte("1")}})
-		s.node.do(&registry.Grant{NS: "chat", ID: "phone", TTL: 120_000, Spec: registry.Spec{Owner: "bob"}})
+		s.node.do(&registry.Grant{NS: "chat", ID: "phone", TTL: 120_000, Spec: lease.Spec{Owner: "bob"}})
 		for range 2 {
 			s.do("POST", "/v1/owners/bob/messages", `{"body":1}`, eve).is(201)
 			s.do("POST", "/v1/mailboxes/worker/messages?ns=shop", `{"body":1,"from":"owner:eve"}`, admin).is(201)

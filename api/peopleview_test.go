@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 var lobbyPeople = object{"view": "people", "service": "lobby"}
@@ -36,7 +37,7 @@ func (l *testSession) wantPeople(want string) {
 	}
 }
 
-func (s *ticketServer) enterLobby(id string, spec registry.Spec) *registry.Lease {
+func (s *ticketServer) enterLobby(id string, spec lease.Spec) *lease.Lease {
 	spec.Service = "lobby"
 	return s.node.do(&registry.Grant{NS: "chat", ID: id, TTL: 600_000, Spec: spec}).Lease
 }
@@ -44,13 +45,13 @@ func (s *ticketServer) enterLobby(id string, spec registry.Spec) *registry.Lease
 func TestPeopleViewSendsOnlyWhatDiffers(t *testing.T) {
 	for _, protocol := range []string{wire.SessionJSON, wire.SessionCBOR} {
 		testPeopleView(t, func(t *testing.T, s *ticketServer) {
-			s.enterLobby("server", registry.Spec{})
-			tab := s.enterLobby("tab", registry.Spec{Owner: "ann", Meta: []registry.Pair{{Key: "slide", Value: "1"}}, Person: registry.Person{Profile: `{"n":1}`}})
+			s.enterLobby("server", lease.Spec{})
+			tab := s.enterLobby("tab", lease.Spec{Owner: "ann", Meta: []lease.Pair{{Key: "slide", Value: "1"}}, Person: lease.Person{Profile: `{"n":1}`}})
 			l := s.openSession(protocol)
 			l.request("auth", object{"ticket": s.sign("bob", object{"see": []string{"lobby"}})}).ok(t)
 			l.request("watch", lobbyPeople).ok(t)
 			l.wantPeople(`[{"meta":{"slide":"1"},"owner":"ann","profile":{"n":1}}]`)
-			grant := func(id string, spec registry.Spec) registry.Command {
+			grant := func(id string, spec lease.Spec) registry.Command {
 				spec.Owner, spec.Service = "ann", "lobby"
 				return &registry.Grant{NS: tab.NS, ID: id, TTL: 600_000, Spec: spec}
 			}
@@ -61,13 +62,13 @@ func TestPeopleViewSendsOnlyWhatDiffers(t *testing.T) {
 				command registry.Command
 				want    string
 			}{
-				{grant("other", registry.Spec{}), `[]`},
-				{grant("other", registry.Spec{Meta: []registry.Pair{{Key: "pen"}, {Key: "slide", Value: "9"}}}), `[{"meta":{"pen":"","slide":"9"},"owner":"ann"}]`},
+				{grant("other", lease.Spec{}), `[]`},
+				{grant("other", lease.Spec{Meta: []lease.Pair{{Key: "pen"}, {Key: "slide", Value: "9"}}}), `[{"meta":{"pen":"","slide":"9"},"owner":"ann"}]`},
 				{&registry.Evict{NS: tab.NS, ID: "other"}, `[{"meta":{"pen":null,"slide":"1"},"owner":"ann"}]`},
-				{grant("flag", registry.Spec{Tags: []string{"flag:typing"}}), `[{"flags":["typing"],"owner":"ann"}]`},
+				{grant("flag", lease.Spec{Tags: []string{"flag:typing"}}), `[{"flags":["typing"],"owner":"ann"}]`},
 				{&registry.Evict{NS: tab.NS, ID: "flag"}, `[{"flags":[],"owner":"ann"}]`},
-				{patch(registry.PersonPatch{Choice: &registry.Choice{Status: registry.StatusBusy}}), `[{"owner":"ann","status":"busy"}]`},
-				{patch(registry.PersonPatch{Choice: &registry.Choice{Status: registry.StatusInvisible}}), `[{"owner":"ann","status":"online"}]`},
+				{patch(registry.PersonPatch{Choice: &registry.Choice{Status: lease.StatusBusy}}), `[{"owner":"ann","status":"busy"}]`},
+				{patch(registry.PersonPatch{Choice: &registry.Choice{Status: lease.StatusInvisible}}), `[{"owner":"ann","status":"online"}]`},
 				{patch(registry.PersonPatch{Profile: new("")}), `[{"owner":"ann","profile":null}]`},
 				{&registry.Evict{NS: tab.NS, ID: tab.ID}, `[{"left":true,"owner":"ann"}]`},
 			} {
@@ -100,7 +101,7 @@ func TestSlowReaderOfPeopleGetsTheLatestState(t *testing.T) {
 		bob.request("watch", lobbyPeople).ok(t)
 		value := func(i int) string { return fmt.Sprint(i, strings.Repeat(".", 500)) }
 		for i := range 200 {
-			s.enterLobby("tab", registry.Spec{Owner: "ann", Meta: []registry.Pair{{Key: "at", Value: value(i)}}})
+			s.enterLobby("tab", lease.Spec{Owner: "ann", Meta: []lease.Pair{{Key: "at", Value: value(i)}}})
 			time.Sleep(40 * time.Millisecond)
 			bob.beat(i + 1).ok(t)
 		}
@@ -118,7 +119,7 @@ func TestSlowReaderOfPeopleGetsTheLatestState(t *testing.T) {
 func TestPeopleSnapshotHasEverybodyOnceWhileTheRoomChanges(t *testing.T) {
 	testPeopleView(t, func(t *testing.T, s *ticketServer) {
 		for i := range 2500 {
-			s.enterLobby(fmt.Sprint("tab", i), registry.Spec{Owner: fmt.Sprint("person", i)})
+			s.enterLobby(fmt.Sprint("tab", i), lease.Spec{Owner: fmt.Sprint("person", i)})
 		}
 		bob := s.connect("bob", joining("lobby"))
 		bob.request("watch", lobbyPeople).ok(t)

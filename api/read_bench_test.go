@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // BenchmarkAliveShared is a page that was encoded before and still holds, from its
@@ -128,9 +129,9 @@ func typical(leases int) *backendtest.Node {
 	for i := range leases {
 		n.Apply(&registry.Grant{
 			NS: "default", ID: fmt.Sprintf("%08x-aaaa-bbbb-cccc-dddddddd-%012d", uint32(i)*2654435761, i)[:40], TTL: 10_000,
-			Spec: registry.Spec{
+			Spec: lease.Spec{
 				Service: fmt.Sprintf("web-%d", i/1000), Address: "10.0.0.5", Port: 8080,
-				Tags: []string{"eu", "v2"}, Meta: []registry.Pair{{Key: "zone", Value: "a"}},
+				Tags: []string{"eu", "v2"}, Meta: []lease.Pair{{Key: "zone", Value: "a"}},
 			},
 		})
 	}

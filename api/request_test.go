@@ -101,7 +101,7 @@ func TestBadRegistrations(t *testing.T) {
 		c.do("PUT", "/v1/leases/a", test.body).invalid(test.field)
 	}
 	c.do("POST", "/v1/leases", `{"ttl_ms":0}`).invalid("ttl_ms")
-	if got := n.Replica.Len(); got != 0 {
+	if got := n.Replica.Leases().Len(); got != 0 {
 		t.Fatalf("%d leases came of it", got)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // wantMatches compares kind:name of each match. An exact one ends in !, and one from another
@@ -45,9 +46,9 @@ func (n *node) contendIn(ns, id string) {
 func TestSearchPutsExactMatchesFirst(t *testing.T) {
 	s := newStage(t, registry.Retention{})
 	for _, id := range []string{"pay-11", "pay-1", "pay-100", "pay-10", "repay-1"} {
-		s.start(id, registry.Spec{Service: "pay"})
+		s.start(id, lease.Spec{Service: "pay"})
 	}
-	s.start("tab", registry.Spec{Service: "Gone", Owner: "Ann+x@example.com", Tags: []string{"eu", "Größe ÜBER"}})
+	s.start("tab", lease.Spec{Service: "Gone", Owner: "Ann+x@example.com", Tags: []string{"eu", "Größe ÜBER"}})
 	s.put("pay-1", "expired")
 	s.put("pay-10", "left")
 	s.put("tab", "failed")
@@ -80,7 +81,7 @@ func TestSearchFindsAddressesInAnyNotation(t *testing.T) {
 		{"t", "2001:db8::11", 443},
 		{"u", "Db.Internal:5432", 0},
 	} {
-		s.start(l.id, registry.Spec{Address: l.address, Port: l.port})
+		s.start(l.id, lease.Spec{Address: l.address, Port: l.port})
 	}
 	s.put("old", "expired")
 	for q, want := range map[string]string{
@@ -108,9 +109,9 @@ func TestSearchFindsAddressesInAnyNotation(t *testing.T) {
 func TestCommonTagDoesNotCrowdOutTheExactID(t *testing.T) {
 	s := newStage(t, registry.Retention{})
 	for i := range 10_000 {
-		s.start(fmt.Sprint("a", i), registry.Spec{Tags: []string{"prod"}})
+		s.start(fmt.Sprint("a", i), lease.Spec{Tags: []string{"prod"}})
 	}
-	s.start("prod", registry.Spec{})
+	s.start("prod", lease.Spec{})
 	s.put("prod", "left")
 	s.wantMatches("q=prod&limit=3", "id:prod! tag:a0! tag:a1! of 10001")
 	s.wantMatches("q=prod&limit=1&everywhere=true&ns=other", "id:prod! of 10001")
@@ -133,7 +134,7 @@ func TestSearchShowsOnlyWhatTheTokenCovers(t *testing.T) {
 		}
 		g.node.sendTo("default", "x-2")
 		g.node.contendIn("secret", "x-lock:1")
-		g.node.do(&registry.Grant{NS: "secret", ID: "x-dead", TTL: 60_000, Spec: registry.Spec{Service: "x-service"}})
+		g.node.do(&registry.Grant{NS: "secret", ID: "x-dead", TTL: 60_000, Spec: lease.Spec{Service: "x-service"}})
 		g.node.do(&registry.Evict{NS: "secret", ID: "x-dead"})
 		both := []string{"b", "default"}
 		reader := showing(g.addToken(registry.Token{Role: wire.RoleReader, Namespaces: both}))

@@ -122,7 +122,7 @@ func TestSilentClientIsDisconnected(t *testing.T) {
 			t.Errorf("after %v: %v", took, err)
 		}
 		n.View(func(r *registry.Replica, _ time.Duration) {
-			if _, lives := r.Lease("default", "a"); !lives {
+			if _, lives := r.Leases().Get("default", "a"); !lives {
 				t.Error("closing ended the lease")
 			}
 		})

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // thinSession is the client of a session behind a slow link with an endless buffer. The link takes
@@ -162,7 +163,7 @@ const crowdSize = 600
 func grantCrowd(n *node) (ids []string) {
 	for i := range crowdSize {
 		ids = append(ids, fmt.Sprintf("web-%04d", i))
-		n.do(&registry.Grant{NS: wire.DefaultNS, ID: ids[i], TTL: 3_600_000, Spec: registry.Spec{Service: "web"}})
+		n.do(&registry.Grant{NS: wire.DefaultNS, ID: ids[i], TTL: 3_600_000, Spec: lease.Spec{Service: "web"}})
 	}
 	return ids
 }
@@ -404,7 +405,7 @@ func TestListOfAPersonInARoomIsNotShortened(t *testing.T) {
 		const count = 80
 		n := newNode()
 		for i := range count {
-			n.do(&registry.Grant{NS: wire.DefaultNS, ID: fmt.Sprint("tab-", i), TTL: 60_000, Spec: registry.Spec{Service: "design", Owner: "ann"}})
+			n.do(&registry.Grant{NS: wire.DefaultNS, ID: fmt.Sprint("tab-", i), TTL: 60_000, Spec: lease.Spec{Service: "design", Owner: "ann"}})
 		}
 		_, c := servePipes(t, api.Config{Node: n})
 		s := openThinSession(t, c, wire.SessionJSON, 8000)

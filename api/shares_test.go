@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func (g *guardedServer) addTenant(namespaces ...string) wire.Credential {
@@ -225,7 +226,7 @@ func TestRefusedHeartbeatKeepsTheRTTOfAnotherLease(t *testing.T) {
 
 func TestUnreadTargetListsFillOnlyTheirTenantsShare(t *testing.T) {
 	testGuarded(t, api.Config{Limits: api.Limits{TenantShare: 1}}, func(t *testing.T, g *guardedServer) {
-		spec := registry.Spec{Service: "web", Address: "192.0.2.1", Port: 80, Meta: []registry.Pair{{Key: "k", Value: strings.Repeat("v", 1000)}}}
+		spec := lease.Spec{Service: "web", Address: "192.0.2.1", Port: 80, Meta: []lease.Pair{{Key: "k", Value: strings.Repeat("v", 1000)}}}
 		for i := range 700 { // over half of the share
 			g.node.do(&registry.Grant{NS: wire.DefaultNS, ID: fmt.Sprint("web-", i), TTL: 60_000, Spec: spec})
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestALaggingNodeUndoesNoKeptDrain(t *testing.T) {
@@ -24,8 +25,8 @@ func TestALaggingNodeKnowsTheLeaseThatItPatches(t *testing.T) {
 	testGuarded(t, api.Config{Access: api.AccessConfig{Mode: api.AccessOptional}}, func(t *testing.T, g *guardedServer) {
 		epoch := g.addLease("other") + 1
 
-		meta := []registry.Pair{{Key: "registered-by", Value: "consul"}}
-		g.node.lagBehind(&registry.Grant{NS: wire.DefaultNS, ID: "web-1", TTL: 60_000, Spec: registry.Spec{Meta: meta}})
+		meta := []lease.Pair{{Key: "registered-by", Value: "consul"}}
+		g.node.lagBehind(&registry.Grant{NS: wire.DefaultNS, ID: "web-1", TTL: 60_000, Spec: lease.Spec{Meta: meta}})
 		g.do("PATCH", "/v1/leases/web-1", fmt.Sprintf(`{"epoch":%d,"check":{"status":"critical"}}`, epoch)).invalid("check")
 	})
 }

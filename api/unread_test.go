@@ -30,6 +30,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/routetest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // unreadRequests returns, for every route and operation of a session, the requests with the largest
@@ -111,9 +112,9 @@ func jsonList(n int, item func(i int) string) string {
 // has dead letters.
 func newHeavyServer(g *guardedServer, n int) *heavyServer {
 	s := &heavyServer{guardedServer: g, abuser: g.addRole(wire.RoleAdmin), values: map[string]any{}}
-	spec, meta := registry.Spec{Address: "10.0.0.1", Port: 80}, map[string]string{}
+	spec, meta := lease.Spec{Address: "10.0.0.1", Port: 80}, map[string]string{}
 	for i := range 32 {
-		p := registry.Pair{Key: fmt.Sprintf("%064d", i), Value: strings.Repeat("\x01", 512)} // 6 bytes each in JSON
+		p := lease.Pair{Key: fmt.Sprintf("%064d", i), Value: strings.Repeat("\x01", 512)} // 6 bytes each in JSON
 		spec.Meta, spec.Tags, meta[p.Key] = append(spec.Meta, p), append(spec.Tags, p.Key), p.Value
 	}
 	grant := func(id string) registry.Grant {

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestStream(t *testing.T) {
@@ -195,7 +196,7 @@ func TestSnapshotIsOfOneRevision(t *testing.T) {
 	n := newNode()
 	_, c := servePipes(t, api.Config{Node: n})
 	grant := func(id, tag string) {
-		n.do(&registry.Grant{NS: "default", ID: id, TTL: 10_000, Spec: registry.Spec{Tags: []string{tag}}})
+		n.do(&registry.Grant{NS: "default", ID: id, TTL: 10_000, Spec: lease.Spec{Tags: []string{tag}}})
 	}
 	for i := range 2500 {
 		grant(fmt.Sprintf("id-%04d", i), "old")

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // watchedEvent has the members of all events of a watch.
@@ -158,7 +159,7 @@ func newOwnersNode() *node {
 
 // grantOwned registers a lease in the default namespace, and returns its epoch.
 func (n *node) grantOwned(id, owner, service string) uint64 {
-	return n.do(&registry.Grant{NS: "default", ID: id, TTL: 600_000, Spec: registry.Spec{Owner: owner, Service: service}}).Revision
+	return n.do(&registry.Grant{NS: "default", ID: id, TTL: 600_000, Spec: lease.Spec{Owner: owner, Service: service}}).Revision
 }
 
 func (n *node) leaveOwned(id string, epoch uint64) {

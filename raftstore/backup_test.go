@@ -94,9 +94,9 @@ func TestABackupBecomesTheStateOfAll(t *testing.T) {
 			revision, index, err := l.AwaitRestore(t.Context(), r)
 			must(t, err)
 			l.View(func(r *registry.Replica, _ time.Duration) {
-				lease, ok := r.Lease("default", "web-3")
-				if r.Len() != 20 || r.Revision() != revision || r.Index() != index || !ok || lease.Epoch != epochs[3] || lease.Seq != 4 {
-					t.Errorf("restored to %d leases at %d: %+v", r.Len(), r.Revision(), lease)
+				lease, ok := r.Leases().Get("default", "web-3")
+				if r.Leases().Len() != 20 || r.Revision() != revision || r.Index() != index || !ok || lease.Epoch != epochs[3] || lease.Seq != 4 {
+					t.Errorf("restored to %d leases at %d: %+v", r.Leases().Len(), r.Revision(), lease)
 				}
 			})
 			if floor := uint64(time.Now().Add(-time.Minute).UnixMilli()) * 2048; revision <= own || revision < floor {
@@ -160,8 +160,8 @@ func TestARestoreDiesWithItsLeader(t *testing.T) {
 		}
 		c.same()
 		l.View(func(r *registry.Replica, _ time.Duration) {
-			if r.Len() != 10 {
-				t.Errorf("%d leases, want 10", r.Len())
+			if r.Leases().Len() != 10 {
+				t.Errorf("%d leases, want 10", r.Leases().Len())
 			}
 		})
 		for _, m := range c.nodes {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // The sizes from which the registry gives a flush hint.
@@ -100,7 +101,7 @@ func TestMessageToLargeRoomPostponesFlushes(t *testing.T) {
 	m.flushBytes = 8 << 20
 	commands := []registry.Command{&registry.SetRules{Level: core.PresenceRules}, &registry.Serve{Term: 1, ClusterID: "c"}}
 	for i := range largeFanout {
-		commands = append(commands, &registry.Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 60_000, Spec: registry.Spec{Service: "room"}})
+		commands = append(commands, &registry.Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 60_000, Spec: lease.Spec{Service: "room"}})
 	}
 	m.apply(t, 1, commands...)
 	before := m.postponesFlush()

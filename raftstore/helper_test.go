@@ -16,6 +16,7 @@ import (
 
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestMain(m *testing.M) {
@@ -60,7 +61,7 @@ func entry(commands ...registry.Command) []byte {
 }
 
 func grant(id string) *registry.Grant {
-	return &registry.Grant{NS: "default", ID: id, TTL: 10_000, Spec: registry.Spec{Service: "web", Address: "10.0.0.1"}}
+	return &registry.Grant{NS: "default", ID: id, TTL: 10_000, Spec: lease.Spec{Service: "web", Address: "10.0.0.1"}}
 }
 
 func renew(epoch, seq uint64) *registry.Renew {

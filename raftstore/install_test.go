@@ -81,7 +81,7 @@ func TestAnInstallationWaitsForNoReader(t *testing.T) {
 	reader.Release()
 	other := newMachine(t)
 	must(t, other.Restore(io.NopCloser(&old)))
-	if _, ok := other.replica.Lease("default", "old"); !ok || m.applied.Load() != 9 {
+	if _, ok := other.replica.Leases().Get("default", "old"); !ok || m.applied.Load() != 9 {
 		t.Errorf("the reader's lease is there: %v; applied %d", ok, m.applied.Load())
 	}
 }

@@ -190,7 +190,7 @@ func checkSurvived(t *testing.T, path string, acknowledged *acknowledged) {
 	s := openSingle(t, path)
 	s.View(func(r *registry.Replica, _ time.Duration) {
 		for id, seq := range acknowledged.leases {
-			if l, ok := r.Lease("default", id); !ok || l.Seq < seq {
+			if l, ok := r.Leases().Get("default", id); !ok || l.Seq < seq {
 				t.Errorf("lease %s: there %v, seq %d, acknowledged was %d", id, ok, l.Seq, seq)
 			}
 		}

@@ -66,7 +66,7 @@ func TestSnapshotIsOfItsIndex(t *testing.T) {
 	if other.replica.Digest() != want || other.replica.Index() != 2 || other.applied.Load() != 2 {
 		t.Fatalf("restored to index %d, digest %x, want 2, %x", other.replica.Index(), other.replica.Digest(), want)
 	}
-	if l, ok := other.replica.Lease("default", "a"); !ok || l.Seq != 7 {
+	if l, ok := other.replica.Leases().Get("default", "a"); !ok || l.Seq != 7 {
 		t.Fatalf("lease a is %+v, %v", l, ok)
 	}
 }
@@ -126,7 +126,7 @@ func TestNoSnapshotDuringReplay(t *testing.T) {
 	if again.replica.Digest() != m.replica.Digest() {
 		t.Fatal("the digests differ")
 	}
-	if l, ok := again.replica.Lease("default", "a"); !ok || l.Seq != 1 {
+	if l, ok := again.replica.Leases().Get("default", "a"); !ok || l.Seq != 1 {
 		t.Fatalf("lease a is %+v, %v", l, ok)
 	}
 }
@@ -166,8 +166,8 @@ func TestRestoreDropsWhatWaits(t *testing.T) {
 	}
 	r := registry.NewReplica("n1")
 	must(t, loadImage(m.image.db, r))
-	if r.Digest() != source.replica.Digest() || r.Len() != 1 {
-		t.Fatalf("the image holds %d leases", r.Len())
+	if r.Digest() != source.replica.Digest() || r.Leases().Len() != 1 {
+		t.Fatalf("the image holds %d leases", r.Leases().Len())
 	}
 }
 
@@ -194,8 +194,8 @@ func TestFlushAmidARestore(t *testing.T) {
 	must(t, m.flush())
 	r := registry.NewReplica("n1")
 	must(t, loadImage(m.image.db, r))
-	if r.Digest() != source.replica.Digest() || r.Len() != 1 {
-		t.Fatalf("the image holds %d leases", r.Len())
+	if r.Digest() != source.replica.Digest() || r.Leases().Len() != 1 {
+		t.Fatalf("the image holds %d leases", r.Leases().Len())
 	}
 }
 

@@ -46,8 +46,8 @@ func TestOpenReplaysOnlyWhatIsKnownToBeCommitted(t *testing.T) {
 						t.Errorf("a snapshot ahead of Raft: %v", err)
 					}
 				}
-				if f.append(2, 7, grantEntries(7, 7, 2)); f.Applied() != 7 || f.machine.replica.Len() != 7 {
-					t.Errorf("%d leases at %d", f.machine.replica.Len(), f.Applied())
+				if f.append(2, 7, grantEntries(7, 7, 2)); f.Applied() != 7 || f.machine.replica.Leases().Len() != 7 {
+					t.Errorf("%d leases at %d", f.machine.replica.Leases().Len(), f.Applied())
 				}
 			})
 		})

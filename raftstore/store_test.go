@@ -14,11 +14,13 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
-func leases(s *Store) []registry.Lease {
-	var list []registry.Lease
+func leases(s *Store) []lease.Lease {
+	var list []lease.Lease
 	s.View(func(r *registry.Replica, _ time.Duration) {
 		list = r.List(registry.Query{NS: "default", Limit: 1000}).Leases
 	})
@@ -74,7 +76,7 @@ func restartKeeps(t *testing.T, do func(*testing.T, *Store)) {
 	must(t, s.Close())
 }
 
-func sameLease(a, b registry.Lease) bool { return fmt.Sprint(a) == fmt.Sprint(b) }
+func sameLease(a, b lease.Lease) bool { return fmt.Sprint(a) == fmt.Sprint(b) }
 
 // crash closes s without its last flush.
 func crash(t *testing.T, s *Store) {

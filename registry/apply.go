@@ -2,7 +2,7 @@ package registry
 
 import (
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Entry is the content of one Raft log entry: commands that are applied in order and
@@ -31,7 +31,7 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	s.stampEntry(at, e)
 	out := Outcome{Index: at.Index, Results: s.entry.makeResults(len(e.Commands))}
 	for i, c := range e.Commands {
-		s.entry.moment = leases.NewMoment(at.Index, i)
+		s.entry.moment = lease.NewMoment(at.Index, i)
 		out.Results[i] = s.applyCommand(c)
 	}
 	s.cascade()
@@ -41,7 +41,7 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	s.certificates.forgetOld(&s.kept)
 	s.owners.ForgetSightings(forgetFloor, s.kept.Sightings)
 	s.forgetEvents()
-	s.holds.EndEntry()
+	s.leases.DropRestedHolds()
 	s.locks.EndEntry()
 	for _, t := range s.topics {
 		t.EndEntry(before)
@@ -85,8 +85,8 @@ func (s *State) unchangedResult(code core.Code) Result {
 // emitEvent adds an event with the current revision. before is the lease before the
 // event, l the lease after it, and c the certificate of the lease that ended; each is
 // nil if there is none.
-func (s *State) emitEvent(kind EventType, before, l *Lease, c *Certificate) {
-	ev := Event{Revision: s.core.Revision, Type: kind, At: s.core.Wall, Lease: l, Before: before, Certificate: c}
+func (s *State) emitEvent(kind EventType, before, l *lease.Lease, c *lease.EndRecord) {
+	ev := Event{Revision: s.core.Revision, Type: kind, At: s.core.Wall, Lease: l, Before: before, EndRecord: c}
 	if l != nil {
 		ev.NS, ev.ID, ev.Service, ev.Epoch = l.NS, l.ID, l.Spec.Service, l.Epoch
 	} else {
@@ -110,7 +110,7 @@ func (s *State) deadEpochResult(ns, id string, epoch uint64) Result {
 	}
 	if c := s.certificates.ofEpoch(ns, id, epoch); c != nil {
 		r := s.unchangedResult(core.Ended)
-		r.Certificate = &c.Certificate
+		r.EndRecord = &c.EndRecord
 		return r
 	}
 	return s.unchangedResult(core.NotFound)

@@ -114,7 +114,7 @@ func TestHotPathsDoNotAllocate(t *testing.T) {
 		packed := AppendResults(nil, results)
 		allocations(t, "encoding results", 0, func() { packed = AppendResults(packed[:0], results) })
 	}
-	allocations(t, "finding the holder of an epoch", 0, func() { l.Holder(l.epochs[0]) })
+	allocations(t, "finding the holder of an epoch", 0, func() { l.Leases().Holder(l.epochs[0]) })
 	mono := time.Duration(0)
 	allocations(t, "a tick", 0, func() {
 		mono += TickEvery

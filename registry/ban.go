@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/bans"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -68,8 +69,8 @@ func (c *PutBan) apply(s *State) Result {
 	}
 	for _, slot := range s.leasesOf(s.owners.Find(b.NS, b.Owner)) {
 		// The children of a device follow it.
-		if l := s.leaseCopy(slot); l.ByTicket() && (b.Room == "" && l.Spec.IsDevice() || b.Room != "" && l.Spec.Service == b.Room) {
-			s.endByCommand(slot, ending{cause: CauseEvicted, evictedBy: c.By}, EventEvicted)
+		if l := s.leases.Copy(slot); l.ByTicket() && (b.Room == "" && l.Spec.IsDevice() || b.Room != "" && l.Spec.Service == b.Room) {
+			s.endByCommand(slot, ending{cause: lease.CauseEvicted, evictedBy: c.By}, EventEvicted)
 		}
 	}
 	return s.unchangedResult(core.OK)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -33,8 +34,8 @@ func populate(b testing.TB, r *Replica, n int, ttl uint32) []uint64 {
 // typicalGrant is a lease with an id of 40 bytes, a service, an address, two tags
 // and a meta pair.
 func typicalGrant(i int, ttl uint32) *Grant {
-	return &Grant{NS: "default", ID: fmt.Sprintf("%08x-aaaa-bbbb-cccc-dddddddd-%012d", uint32(i)*2654435761, i)[:40], TTL: ttl, Spec: Spec{
-		Service: "web", Address: "10.0.0.5", Port: 8080, Tags: []string{"v2", "eu"}, Meta: []Pair{{"zone", "a"}},
+	return &Grant{NS: "default", ID: fmt.Sprintf("%08x-aaaa-bbbb-cccc-dddddddd-%012d", uint32(i)*2654435761, i)[:40], TTL: ttl, Spec: lease.Spec{
+		Service: "web", Address: "10.0.0.5", Port: 8080, Tags: []string{"v2", "eu"}, Meta: []lease.Pair{{Key: "zone", Value: "a"}},
 	}}
 }
 
@@ -116,7 +117,7 @@ func TestEventsAreSmall(t *testing.T) {
 	populate(t, r, n, 10_000)
 	r.Flush(func(record.Kind, []byte, []byte) {})
 	before := heap()
-	for _, state := range []LeaseState{Draining, Alive} {
+	for _, state := range []lease.State{lease.Draining, lease.Alive} {
 		var e Entry
 		for i := range n {
 			e.Commands = append(e.Commands, &Patch{NS: "default", ID: typicalGrant(i, 1).ID, Epoch: uint64(i) + 1, State: &state})
@@ -282,7 +283,7 @@ func BenchmarkApplyMixed(b *testing.B) {
 
 // draining returns the Patch that drains a lease.
 func draining(r *Result) *Patch {
-	return &Patch{NS: r.Lease.NS, ID: r.Lease.ID, Epoch: r.Lease.Epoch, State: new(Draining)}
+	return &Patch{NS: r.Lease.NS, ID: r.Lease.ID, Epoch: r.Lease.Epoch, State: new(lease.Draining)}
 }
 
 // BenchmarkTick is a tick of the judge while 1 lease in 500 fires, because it

@@ -6,7 +6,7 @@ import (
 	"sort"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // decodeWeight is the cost of decoding an event, in events whose head is read.
@@ -47,17 +47,17 @@ func (q *EventSelection) selectsType(t EventType) bool {
 }
 
 func (q *EventSelection) selects(e *Event) bool {
-	critical := func(l *Lease) bool { return l != nil && l.Spec.Check.Critical }
+	critical := func(l *lease.Lease) bool { return l != nil && l.Spec.Check.Critical }
 	return q.selectsPlace(e.NS, e.ID, e.At) && q.selectsService(e.Service) &&
-		(q.selectsType(e.Type) || q.Died && e.Certificate != nil && e.Certificate.Died() ||
-			q.Critical && critical(e.Lease) && (e.Certificate != nil || !critical(e.Before)))
+		(q.selectsType(e.Type) || q.Died && e.EndRecord != nil && e.EndRecord.Died() ||
+			q.Critical && critical(e.Lease) && (e.EndRecord != nil || !critical(e.Before)))
 }
 
 func (q *EventSelection) newSieve() *Sieve {
 	sv := NewSieve(Interest{NS: q.NS})
 	sv.requireIfSet(byID, q.ID)
 	if q.Service != nil {
-		sv.require(leases.ByService, *q.Service)
+		sv.require(lease.ByService, *q.Service)
 	}
 	var types []string
 	for _, t := range q.Types {
@@ -83,7 +83,7 @@ type EventScan struct {
 	events  []Event
 	logDone bool
 	ends    endScan
-	older   []*Certificate // the newest selected end records before the log, and perhaps more
+	older   []*lease.EndRecord // the newest selected end records before the log, and perhaps more
 }
 
 // ScanEvents does one step of a scan, and reports whether another step follows.
@@ -123,8 +123,8 @@ func (sc *EventScan) visitEnd(c *certificate, _ bool) {
 	if c.Revision >= sc.Before || !sc.selectsPlace(c.NS, c.ID, c.At) || !sc.selectsService(c.Service) {
 		return
 	}
-	if sc.selectsType(c.Cause.eventType()) || sc.Died && c.Died() {
-		if sc.older = append(sc.older, &c.Certificate); len(sc.older) == 2*sc.Limit {
+	if sc.selectsType(eventTypeOf(c.Cause)) || sc.Died && c.Died() {
+		if sc.older = append(sc.older, &c.EndRecord); len(sc.older) == 2*sc.Limit {
 			sc.trimOlder()
 		}
 	}
@@ -132,7 +132,7 @@ func (sc *EventScan) visitEnd(c *certificate, _ bool) {
 
 // trimOlder sorts the end records, the oldest first, and keeps as many of the newest as fit.
 func (sc *EventScan) trimOlder() {
-	slices.SortFunc(sc.older, func(a, b *Certificate) int { return cmp.Compare(a.Revision, b.Revision) })
+	slices.SortFunc(sc.older, func(a, b *lease.EndRecord) int { return cmp.Compare(a.Revision, b.Revision) })
 	sc.older = slices.Delete(sc.older, 0, max(0, len(sc.older)+len(sc.events)-sc.Limit))
 }
 
@@ -142,7 +142,7 @@ func (sc *EventScan) Events() []Event {
 	sc.trimOlder()
 	events := sc.events
 	for _, c := range slices.Backward(sc.older) {
-		events = append(events, c.event())
+		events = append(events, eventOf(c))
 	}
 	return events
 }
@@ -158,7 +158,7 @@ func (s *State) EarlierEnds(ns, id string, before uint64, limit int) (events []E
 		full := len(events) + limit
 		for c := k.lists[i].newest[core.Identity{NS: ns, ID: id}]; c != nil && len(events) < full; c = k.before(c) {
 			if c.Revision <= newest {
-				events = append(events, c.event())
+				events = append(events, eventOf(&c.EndRecord))
 			}
 		}
 	}
@@ -166,16 +166,16 @@ func (s *State) EarlierEnds(ns, id string, before uint64, limit int) (events []E
 	return events[:min(len(events), max(0, limit))]
 }
 
-func (c *Certificate) event() Event {
-	e := Event{Revision: c.Revision, Type: c.Cause.eventType(), NS: c.NS, ID: c.ID, Service: c.Service, Epoch: c.Epoch, At: c.At, Certificate: c}
-	if c.Cause == CauseReplaced {
+func eventOf(c *lease.EndRecord) Event {
+	e := Event{Revision: c.Revision, Type: eventTypeOf(c.Cause), NS: c.NS, ID: c.ID, Service: c.Service, Epoch: c.Epoch, At: c.At, EndRecord: c}
+	if c.Cause == lease.CauseReplaced {
 		e.Epoch = c.Revision // of the lease that took over
 	}
 	return e
 }
 
-func (c Cause) eventType() EventType {
-	return [...]EventType{CauseExpired: EventExpired, CauseLeft: EventLeft, CauseEvicted: EventEvicted, CauseReplaced: EventReplaced}[c]
+func eventTypeOf(c lease.Cause) EventType {
+	return [...]EventType{lease.CauseExpired: EventExpired, lease.CauseLeft: EventLeft, lease.CauseEvicted: EventEvicted, lease.CauseReplaced: EventReplaced}[c]
 }
 
 // ParseEventType returns the type of that name.

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/locks"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // browseStep is how many leases, end records, events or locks one step of a scan for people reads.
@@ -15,7 +15,7 @@ const browseStep = 1024
 // is cheap to copy and may be kept.
 type Brief struct {
 	NS, ID, Service string
-	details         leases.Details
+	details         lease.Details
 	EndedAt         int64 // Unix milliseconds; 0 for a live lease
 	Port            uint16
 	Standing
@@ -25,17 +25,17 @@ type Brief struct {
 
 // Standing is the state of an id.
 type Standing struct {
-	State    LeaseState
+	State    lease.State
 	Critical bool // with Draining: because of a check
 	Failed   bool // with Left
 }
 
 // Spec writes what the holder registered to spec, and reuses its slices.
-func (b *Brief) Spec(spec *Spec) {
+func (b *Brief) Spec(spec *lease.Spec) {
 	if b.details == "" {
-		*spec = Spec{Tags: spec.Tags[:0], Meta: spec.Meta[:0]}
+		*spec = lease.Spec{Tags: spec.Tags[:0], Meta: spec.Meta[:0]}
 	} else {
-		spec.unpack(b.details)
+		spec.Unpack(b.details)
 	}
 	spec.Service, spec.Port = b.Service, b.Port
 }
@@ -55,13 +55,13 @@ func (q *Selection) newSieve(rules uint32) *Sieve {
 	}
 	sv := NewSieve(Interest{NS: q.NS})
 	if q.Service != nil {
-		sv.require(leases.ByService, *q.Service)
+		sv.require(lease.ByService, *q.Service)
 	}
-	sv.requireIfSet(leases.ByOwner, q.Owner)
-	sv.requireIfSet(leases.ByParent, q.Parent)
+	sv.requireIfSet(lease.ByOwner, q.Owner)
+	sv.requireIfSet(lease.ByParent, q.Parent)
 	if rules >= core.PresenceRules { // else an end record has no tags, but may lead to a lease that has
 		for _, tag := range q.Tags {
-			sv.require(leases.ByTag, tag)
+			sv.require(lease.ByTag, tag)
 		}
 	}
 	return sv
@@ -80,8 +80,8 @@ type IDScan struct {
 	slot  uint32 // the next one of the slab
 	after string // the last id of the index
 	ends  endScan
-	brief Brief // memory to reuse
-	spec  Spec  // likewise
+	brief Brief      // memory to reuse
+	spec  lease.Spec // likewise
 }
 
 type scanPhase uint8
@@ -103,12 +103,12 @@ func (s *State) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
 	keep := func(b *Brief, isChild bool) {
 		if sc.selects(b) {
 			if isChild {
-				b.Parent = s.selectedStanding(sc, b.NS, b.details.Ties().Parent.ID)
+				b.Parent = s.selectedStanding(sc, b.NS, b.details.Relations().Parent.ID)
 			}
 			found = append(found, *b)
 		}
 	}
-	keepLease := func(l *leases.Lease) {
+	keepLease := func(l *lease.Live) {
 		if g := s.leases.Group(l.Group); sc.selectsGroup(g.NS(), g.Service) {
 			b := s.briefOfLease(l, &sc.spec)
 			keep(&b, l.IsChild())
@@ -140,7 +140,7 @@ func (s *State) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
 }
 
 // stepLeases visits the next live leases that may be selected.
-func (s *State) stepLeases(sc *IDScan, visit func(*leases.Lease)) (more bool) {
+func (s *State) stepLeases(sc *IDScan, visit func(*lease.Live)) (more bool) {
 	q := Query{NS: sc.NS, Owner: sc.Owner, Parent: sc.Parent, Tags: sc.Tags}
 	if sc.Service != nil {
 		q.Service = *sc.Service
@@ -205,10 +205,10 @@ func (s *State) selectedStanding(sc *IDScan, ns, id string) Standing {
 	return b.Standing
 }
 
-func (s *State) briefOfLease(l *leases.Lease, scratch *Spec) Brief {
+func (s *State) briefOfLease(l *lease.Live, scratch *lease.Spec) Brief {
 	g := s.leases.Group(l.Group)
-	b := Brief{NS: g.NS(), ID: l.ID(), Service: g.Service, details: l.Packed.Details(), Port: l.Port, Standing: Standing{State: LeaseState(l.State)}}
-	if l.State == leases.Draining {
+	b := Brief{NS: g.NS(), ID: l.ID(), Service: g.Service, details: l.Packed.Details(), Port: l.Port, Standing: Standing{State: l.State}}
+	if l.State == lease.Draining {
 		b.Spec(scratch)
 		b.Critical = scratch.Check.Critical
 	}
@@ -217,14 +217,14 @@ func (s *State) briefOfLease(l *leases.Lease, scratch *Spec) Brief {
 
 func (c *certificate) brief() Brief {
 	return Brief{
-		NS: c.NS, ID: c.ID, Service: c.Service, details: c.details, EndedAt: c.At, Port: c.port,
+		NS: c.NS, ID: c.ID, Service: c.Service, details: c.Details, EndedAt: c.At, Port: c.Port,
 		Standing: Standing{State: endStates[c.Cause], Failed: c.Failed}, WithParent: c.WithParent,
 	}
 }
 
 // endStates has the state of an id after each cause. A takeover is the last kept end of an id only
 // if the end record of the next lease, a child, was forgotten first.
-var endStates = [...]LeaseState{CauseExpired: Expired, CauseLeft: Left, CauseEvicted: Evicted, CauseReplaced: Left}
+var endStates = [...]lease.State{lease.CauseExpired: lease.Expired, lease.CauseLeft: lease.Left, lease.CauseEvicted: lease.Evicted, lease.CauseReplaced: lease.Left}
 
 // endScan is an unfinished scan of the kept end records.
 type endScan struct {
@@ -260,15 +260,6 @@ func (k *certificates) stepEnds(sc *endScan, visit func(c *certificate, isChild 
 	}
 	*sc = endScan{sieve: sc.sieve, list: sc.list + 1}
 	return sc.list < len(k.lists)
-}
-
-// ChildCount returns how many live children a lease has. It reads the count of the index, so that
-// it takes no longer for a parent of thousands.
-func (s *State) ChildCount(l *Lease) int {
-	if !s.families.hasChildren(l.Epoch) {
-		return 0
-	}
-	return s.leases.Count(s.leases.SetOf(leases.ByParent, l.NS, l.ID, ""))
 }
 
 // ScanLockNames appends the next locks after one, by namespace and name, to found. It appends none

@@ -7,7 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -43,7 +43,7 @@ const forgetFloor = 1000
 
 // certificate is a kept Certificate, with the fields by which it is found and forgotten.
 type certificate struct {
-	Certificate
+	lease.EndRecord
 	key     string // idempotency key of the ended epoch
 	ended   uint64 // cluster time
 	granted int64  // wall time; 0 below FleetRules
@@ -78,7 +78,7 @@ type keyed struct {
 // no package of its own, because results point into its records to a Certificate.
 type certificates struct {
 	core       *core.State
-	families   *families // children need the end record of their parent, see endOrphan
+	leases     *lease.Reader // children need the end record of their parent, see endOrphan
 	image      *image
 	isDeclared func(ns, id string) bool
 
@@ -104,9 +104,9 @@ type certificateList struct {
 	shares       endShares
 }
 
-func newCertificates(shared *core.State, f *families, unflushed *image, isDeclared func(ns, id string) bool) *certificates {
+func newCertificates(shared *core.State, leases *lease.Reader, unflushed *image, isDeclared func(ns, id string) bool) *certificates {
 	k := &certificates{
-		core: shared, families: f, image: unflushed, isDeclared: isDeclared,
+		core: shared, leases: leases, image: unflushed, isDeclared: isDeclared,
 		byEpoch: make(map[uint64]*certificate), byKey: make(map[keyed]*certificate), pinned: make(map[core.Identity]*certificateList),
 	}
 	for i := range k.lists {
@@ -120,7 +120,7 @@ func (c *certificate) identity() core.Identity { return core.Identity{NS: c.NS, 
 func (c *certificate) keyed() keyed            { return keyed{c.identity(), c.key} }
 
 // textSize returns the length of the strings that a record shares with no other. It is part of the rules.
-func (c *certificate) textSize() int { return len(c.ID) + len(c.key) + len(c.details) + len(c.Reason) }
+func (c *certificate) textSize() int { return len(c.ID) + len(c.key) + len(c.Details) + len(c.Reason) }
 
 // weight returns what counts towards Retention.CertificateBytes.
 func (l *certificateList) weight() uint64 { return uint64(l.count*certificateOverhead + l.textBytes) }
@@ -135,10 +135,10 @@ func (l *certificateList) overLimit(keep *Retention) bool {
 
 func (c *certificate) digest() uint64 {
 	h := digest.MixString(digest.MixString(digest.MixString(c.Epoch, c.NS), c.ID), c.Service)
-	h = digest.MixString(digest.MixString(h, c.Judge), c.key)
+	h = digest.MixString(digest.MixString(h, c.Leader), c.key)
 	for _, v := range [...]uint64{
 		c.Revision, uint64(c.At), uint64(c.Cause), c.Term, c.LastSeq, c.LastRenewalAgeMS,
-		uint64(c.TTL), c.OverdueMS, c.Missed, uint64(c.JudgeStallMS), c.ended,
+		uint64(c.TTL), c.OverdueMS, c.Missed, uint64(c.LeaderStallMS), c.ended,
 	} {
 		h = digest.Mix(h, v)
 	}
@@ -148,8 +148,8 @@ func (c *certificate) digest() uint64 {
 	if c.EvictedBy != "" {
 		h = digest.MixString(h, c.EvictedBy)
 	}
-	if c.details != "" {
-		h = digest.Mix(digest.MixString(h, string(c.details)), uint64(c.port)<<1|uint64(record.Bit(c.WithParent, 1)))
+	if c.Details != "" {
+		h = digest.Mix(digest.MixString(h, string(c.Details)), uint64(c.Port)<<1|uint64(record.Bit(c.WithParent, 1)))
 	}
 	if c.Failed {
 		h = digest.MixString(h, c.Reason)
@@ -195,7 +195,7 @@ func (k *certificates) add(c *certificate) {
 // insert is add for a certificate that need not be flushed.
 func (k *certificates) insert(c *certificate) {
 	k.core.Sum += c.digest()
-	list, ties := &k.lists[plainEnds], c.details.Ties()
+	list, ties := &k.lists[plainEnds], c.Details.Relations()
 	if ties.IsChild() {
 		list = &k.lists[childEnds]
 	} else if ties.Pinged {
@@ -226,7 +226,7 @@ func (k *certificates) insert(c *certificate) {
 	}
 	list.due = cmp.Or(list.due, c)
 	list.count++
-	list.detailBytes += len(c.details)
+	list.detailBytes += len(c.Details)
 	list.textBytes += c.textSize()
 	list.shares.add(c, c.queueName(&ties))
 	k.made++
@@ -272,7 +272,7 @@ func (k *certificates) uncount(list *certificateList, c *certificate) {
 	list.shares.remove(c)
 	list.count--
 	k.removed++
-	list.detailBytes -= len(c.details)
+	list.detailBytes -= len(c.Details)
 	list.textBytes -= c.textSize()
 	if c.key != "" && k.byKey[c.keyed()] == c {
 		delete(k.byKey, c.keyed())
@@ -314,7 +314,7 @@ func (k *certificates) forgetOld(keep *Retention) {
 // It pins c instead if that is the newest end of a declared id.
 func (k *certificates) forgetWithEarlier(list *certificateList, c *certificate) bool {
 	for old := c; old != nil; old = k.before(old) {
-		if k.core.Rules >= core.OrphanRules && k.families.hasChildren(old.Epoch) {
+		if k.core.Rules >= core.OrphanRules && k.leases.HasChildren(old.Epoch) {
 			return false
 		}
 	}
@@ -371,8 +371,8 @@ func (k *certificates) load(revision uint64, r *reader) error {
 	return nil
 }
 
-// loaded ends a load. Call it after leases.Table.Loaded.
-func (k *certificates) loaded(live *leases.Table) error {
+// loaded ends a load. Call it after lease.Table.Loaded.
+func (k *certificates) loaded(live *lease.Table) error {
 	list := k.loading
 	slices.SortFunc(list, func(a, b *certificate) int { return cmp.Compare(a.Revision, b.Revision) })
 	for i, c := range list {
@@ -387,19 +387,19 @@ func (k *certificates) loaded(live *leases.Table) error {
 }
 
 // Certificate returns the newest certificate of an id that is kept.
-func (s *State) Certificate(ns, id string) (Certificate, bool) {
+func (s *State) Certificate(ns, id string) (lease.EndRecord, bool) {
 	c := s.certificates.newest(ns, id)
 	if c == nil {
-		return Certificate{}, false
+		return lease.EndRecord{}, false
 	}
-	return c.Certificate, true
+	return c.EndRecord, true
 }
 
-// CertificateOf returns the certificate of an ended epoch.
-func (s *State) CertificateOf(epoch uint64) (Certificate, bool) {
+// EndRecordOf returns the certificate of an ended epoch.
+func (s *State) EndRecordOf(epoch uint64) (lease.EndRecord, bool) {
 	c := s.certificates.byEpoch[epoch]
 	if c == nil {
-		return Certificate{}, false
+		return lease.EndRecord{}, false
 	}
-	return c.Certificate, true
+	return c.EndRecord, true
 }

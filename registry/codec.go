@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -88,122 +87,6 @@ func (r *reader) err() error {
 		return newerRules(r.newer)
 	}
 	return r.Err()
-}
-
-func (r *reader) pairs() []Pair { return asPairs(leases.ReadPairs(&r.Reader)) }
-
-func appendPairs(dst []byte, list []Pair) []byte { return leases.AppendPairs(dst, fromPairs(list)) }
-
-// specTies is added to the port of an encoded Spec if ties follow its other fields.
-const specTies = 1 << 16
-
-func appendSpec(dst []byte, s *Spec) []byte {
-	port, tied := uint64(s.Port), s.hasTies()
-	if tied {
-		port += specTies
-	}
-	dst = binary.AppendUvarint(record.AppendString(record.AppendString(dst, s.Service), s.Address), port)
-	dst = appendPairs(record.AppendStrings(dst, s.Tags), s.Meta)
-	if tied {
-		ties := s.ties()
-		dst = ties.Append(dst)
-	}
-	return dst
-}
-
-func (r *reader) spec() Spec {
-	s := Spec{Service: r.Text(), Address: r.Text()}
-	port := r.Uvarint()
-	s.Port, s.Tags, s.Meta = uint16(port), r.Texts(), r.pairs()
-	if port >= 2*specTies {
-		r.Fail()
-	} else if port >= specTies {
-		ties := leases.ReadTies(&r.Reader)
-		s.setTies(&ties)
-	}
-	return s
-}
-
-// appendLease appends a lease without its slot, which means nothing on another node.
-func appendLease(dst []byte, l *Lease) []byte {
-	dst = record.AppendString(record.AppendString(dst, l.NS), l.ID)
-	dst = appendSpec(dst, &l.Spec)
-	dst = record.AppendString(append(dst, byte(l.State), byte(l.Resumes)), l.HeldReason)
-	dst = record.AppendUvarints(dst, l.Epoch, l.Seq, uint64(l.TTL), l.Renewals, l.Missed, l.Revision)
-	return binary.AppendVarint(binary.AppendVarint(dst, l.GrantedAt), l.RenewedAt)
-}
-
-func (r *reader) lease() Lease {
-	l := Lease{NS: r.Text(), ID: r.Text(), Spec: r.spec()}
-	l.State, l.Resumes, l.HeldReason = LeaseState(r.Byte()), LeaseState(r.Byte()), r.Text()
-	l.Epoch, l.Seq, l.TTL = r.Uvarint(), r.Uvarint(), r.Uvarint32()
-	l.Renewals, l.Missed, l.Revision = r.Uvarint(), r.Uvarint(), r.Uvarint()
-	l.GrantedAt, l.RenewedAt = r.Varint(), r.Varint()
-	return l
-}
-
-// Bits in the byte of a certificate's cause, which say what follows its other fields.
-const (
-	certificateRenewed    = 0x80 // RenewedAt, from rules level 1 on
-	certificateEvictedBy  = 0x40 // EvictedBy, from rules level 2 on
-	certificateSpec       = 0x20 // the port and the details, from PresenceRules on
-	certificateWithParent = 0x10 // nothing follows
-	certificateFailed     = 0x08 // Reason, from FailureRules on
-)
-
-func appendCertificate(dst []byte, c *Certificate) []byte {
-	dst = record.AppendString(record.AppendString(record.AppendString(dst, c.NS), c.ID), c.Service)
-	follows := record.Bit(c.RenewedAt != 0, certificateRenewed) | record.Bit(c.EvictedBy != "", certificateEvictedBy) |
-		record.Bit(c.details != "", certificateSpec) | record.Bit(c.WithParent, certificateWithParent) | record.Bit(c.Failed, certificateFailed)
-	dst = record.AppendString(append(dst, byte(c.Cause)|follows), c.Judge)
-	dst = binary.AppendVarint(dst, c.At)
-	dst = record.AppendUvarints(dst,
-		c.Epoch, c.Revision, c.Term, c.LastSeq, c.LastRenewalAgeMS,
-		uint64(c.TTL), c.OverdueMS, c.Missed, uint64(c.JudgeStallMS),
-	)
-	if c.RenewedAt != 0 {
-		dst = binary.AppendVarint(dst, c.At-c.RenewedAt)
-	}
-	if c.EvictedBy != "" {
-		dst = record.AppendString(dst, c.EvictedBy)
-	}
-	if c.details != "" {
-		dst = record.AppendString(binary.AppendUvarint(dst, uint64(c.port)), string(c.details))
-	}
-	if c.Failed {
-		dst = record.AppendString(dst, c.Reason)
-	}
-	return dst
-}
-
-func (r *reader) certificate() Certificate {
-	c := Certificate{NS: r.Text(), ID: r.Text(), Service: r.Text(), Cause: Cause(r.Byte()), Judge: r.Text()}
-	renewed, evictedBy := c.Cause&certificateRenewed != 0, c.Cause&certificateEvictedBy != 0
-	hasSpec := c.Cause&certificateSpec != 0
-	c.WithParent, c.Failed = c.Cause&certificateWithParent != 0, c.Cause&certificateFailed != 0
-	c.Cause &^= certificateRenewed | certificateEvictedBy | certificateSpec | certificateWithParent | certificateFailed
-	c.At = r.Varint()
-	c.Epoch, c.Revision, c.Term = r.Uvarint(), r.Uvarint(), r.Uvarint()
-	c.LastSeq, c.LastRenewalAgeMS, c.TTL = r.Uvarint(), r.Uvarint(), r.Uvarint32()
-	c.OverdueMS, c.Missed, c.JudgeStallMS = r.Uvarint(), r.Uvarint(), r.Uvarint32()
-	if renewed {
-		c.RenewedAt = c.At - r.Varint()
-	}
-	if evictedBy {
-		c.EvictedBy = r.Text()
-	}
-	if hasSpec {
-		port, inner := r.Uvarint16(), record.NewReader(r.Bytes())
-		content := leases.ReadDetails(&inner)
-		if inner.Err() != nil {
-			r.Fail()
-		}
-		c.details, c.port = content.Details(), port
-	}
-	if c.Failed {
-		c.Reason = r.Text()
-	}
-	return c
 }
 
 func (r *reader) messageID() (id MessageID) {

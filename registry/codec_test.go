@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -74,28 +75,28 @@ func drawResult(t *rapid.T) Result {
 		RemainingMS: rapid.Int64().Draw(t, "remaining"), Buried: rapid.IntRange(0, 1<<31).Draw(t, "buried"),
 	}
 	if rapid.Bool().Draw(t, "with a lease") {
-		l := rapid.Make[Lease]().Draw(t, "lease")
+		l := rapid.Make[lease.Lease]().Draw(t, "lease")
 		l.Slot, l.Spec.Tags, l.Spec.Meta = 0, nilIfEmpty(l.Spec.Tags), nilIfEmpty(l.Spec.Meta)
 		if !l.Spec.IsChild() {
-			l.Spec.Parent = Parent{}
+			l.Spec.Parent = lease.Parent{}
 		}
 		if !l.Spec.OnClose.Leaves {
-			l.Spec.OnClose = OnClose{}
+			l.Spec.OnClose = lease.OnClose{}
 		}
 		if !l.Spec.Check.Critical {
-			l.Spec.Check = CheckResult{}
+			l.Spec.Check = lease.CheckResult{}
 		}
 		r.Lease = &l
 	}
 	if rapid.Bool().Draw(t, "with a certificate") {
-		r.Certificate = new(rapid.Make[Certificate]().Draw(t, "certificate"))
-		r.Certificate.Cause %= CauseReplaced + 1
-		r.Certificate.details, r.Certificate.port = "", 0
-		if !r.Certificate.Failed {
-			r.Certificate.Reason = ""
+		r.EndRecord = new(rapid.Make[lease.EndRecord]().Draw(t, "certificate"))
+		r.EndRecord.Cause %= lease.CauseReplaced + 1
+		r.EndRecord.Details, r.EndRecord.Port = "", 0
+		if !r.EndRecord.Failed {
+			r.EndRecord.Reason = ""
 		}
 		if r.Lease != nil {
-			r.Certificate.setSpec(&r.Lease.Spec)
+			r.EndRecord.SetSpec(&r.Lease.Spec)
 		}
 	}
 	r.Beats = nilIfEmpty(rapid.SliceOfN(rapid.Make[BeatResult](), 0, 5).Draw(t, "beats"))
@@ -124,7 +125,7 @@ func TestDecodeRefuses(t *testing.T) {
 
 func FuzzDecodeEntry(f *testing.F) {
 	f.Add((&Entry{Wall: 1, Proposer: "n1", Commands: []Command{
-		&Grant{NS: "a", ID: "x", TTL: 500, Key: "k", Spec: Spec{Tags: []string{"t"}, Meta: []Pair{{"k", "v"}}}},
+		&Grant{NS: "a", ID: "x", TTL: 500, Key: "k", Spec: lease.Spec{Tags: []string{"t"}, Meta: []lease.Pair{{Key: "k", Value: "v"}}}},
 		&Renew{Beats: Beats{}.Append(1, 1)}, &RenewNamed{"a", "x", 1, 2}, &Patch{NS: "a", ID: "x", Epoch: 1, Port: new(uint16(1))},
 		newSend(1), &Nack{NS: "ns", ID: "m", Messages: messageIDs(1)}, &Ack{NS: "ns", ID: "m", UpTo: 1}, &Requeue{"ns", "m", messageID(1)},
 		&Leave{NS: "a", ID: "x", Epoch: 1}, &Evict{NS: "a", ID: "x"}, &Expire{Term: 1, Burials: []Burial{{1, 1, 1, 1}}}, &Serve{Term: 1, ClusterID: "c"}, &Check{},
@@ -156,7 +157,7 @@ func FuzzDecodeEntry(f *testing.F) {
 }
 
 func FuzzDecodeResults(f *testing.F) {
-	f.Add(AppendResults(nil, []Result{{Code: core.Ended, Lease: &Lease{ID: "x"}, Certificate: &Certificate{ID: "x"}, Beats: make([]BeatResult, 2)}}))
+	f.Add(AppendResults(nil, []Result{{Code: core.Ended, Lease: &lease.Lease{ID: "x"}, EndRecord: &lease.EndRecord{ID: "x"}, Beats: make([]BeatResult, 2)}}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		results, err := DecodeResults(data)
 		if err != nil {
@@ -173,7 +174,7 @@ func FuzzDecodeResults(f *testing.F) {
 // again.
 func FuzzDecodeEvent(f *testing.F) {
 	b := newBench(f)
-	spec := Spec{Service: "web", Tags: []string{"t"}, Meta: []Pair{{"k", "v"}}}
+	spec := lease.Spec{Service: "web", Tags: []string{"t"}, Meta: []lease.Pair{{Key: "k", Value: "v"}}}
 	b.entry(&Grant{NS: "a", ID: "x", TTL: 500, Spec: spec}, &Grant{NS: "a", ID: "x", TTL: 500, Spec: spec}, &Evict{NS: "a", ID: "x"})
 	failing := newBench(f)
 	failing.entry(failingCommands()...)

@@ -209,21 +209,3 @@ const (
 )
 
 func namedSize(ns, id string) int { return commandOverhead + len(ns) + len(id) }
-
-func specSize(s *Spec) int {
-	return len(s.Service) + len(s.Address) + stringsSize(s.Tags) + pairsSize(s.Meta) + tiesSize(s)
-}
-
-func stringsSize(list []string) (n int) {
-	for _, s := range list {
-		n += len(s) + 2
-	}
-	return n
-}
-
-func pairsSize(list []Pair) (n int) {
-	for _, p := range list {
-		n += len(p.Key) + len(p.Value) + 4
-	}
-	return n
-}

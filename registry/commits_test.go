@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // stallAge lets one commit take some time, and returns the age at which it became a stall, or 0.
@@ -86,8 +87,8 @@ func TestBacklogStallsFromOneSlowCommitToTheNext(t *testing.T) {
 func TestRetriedHeartbeatGivesAChildNoDeadline(t *testing.T) {
 	c := newTickingBench(t)
 	c.applyOne(&SetRules{Level: core.PresenceRules})
-	parent := Parent{ID: "parent", Epoch: c.hold("parent", 1000)}
-	r, _ := c.applyOne(&Grant{NS: "ns", ID: "child", Spec: Spec{Parent: parent}})
+	parent := lease.Parent{ID: "parent", Epoch: c.hold("parent", 1000)}
+	r, _ := c.applyOne(&Grant{NS: "ns", ID: "child", Spec: lease.Spec{Parent: parent}})
 	c.beat(r.Lease.Epoch, 1)
 	c.r.ObserveCommits(c.mono, Uncommitted{Oldest: time.Second})
 	if code := c.beat(r.Lease.Epoch, 1).Code; code != core.Duplicate {

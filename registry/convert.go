@@ -3,7 +3,6 @@ package registry
 import (
 	"unsafe"
 
-	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/policy"
 )
@@ -27,13 +26,4 @@ func asTicketKeys(list []policy.TicketKey) []TicketKey {
 
 func fromMessageIDs(list []MessageID) []mail.MessageID {
 	return unsafe.Slice((*mail.MessageID)(unsafe.SliceData(list)), len(list))
-}
-
-// asPairs and fromPairs keep the capacity, so that unpacking can reuse a slice.
-func asPairs(list []leases.Pair) []Pair {
-	return unsafe.Slice((*Pair)(unsafe.SliceData(list)), cap(list))[:len(list)]
-}
-
-func fromPairs(list []Pair) []leases.Pair {
-	return unsafe.Slice((*leases.Pair)(unsafe.SliceData(list)), cap(list))[:len(list)]
 }

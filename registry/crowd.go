@@ -3,7 +3,7 @@ package registry
 import (
 	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // When a node goes away, its clients connect again at once, and stand in a queue that the leader
@@ -58,7 +58,7 @@ func (d *Deadlines) noteReturn(slot uint32) {
 		// The longer a queue lasts, the longer it can seem to stand still: clients back off,
 		// and the handshakes that they have given up take turns too.
 		wait := max(LeaseTime(l.TTL), silence)
-		d.crowd.noteLate(l.Ties().Owner, d.present+wait)
+		d.crowd.noteLate(l.Relations().Owner, d.present+wait)
 	}
 }
 
@@ -81,11 +81,11 @@ func (d *Deadlines) waitForCrowd(slot uint32, due LeaseTime) LeaseTime {
 }
 
 // isAwaitedDevice reports whether a lease is a device that has not been renewed since the last interruption.
-func (d *Deadlines) isAwaitedDevice(slot uint32, l *leases.Lease) bool {
+func (d *Deadlines) isAwaitedDevice(slot uint32, l *lease.Live) bool {
 	if d.lastRenewal(slot) > d.crowd.interrupted || l.IsContender() || l.FollowsParent() {
 		return false
 	}
-	ties := l.Ties()
+	ties := l.Relations()
 	return ties.IsDevice()
 }
 
@@ -99,7 +99,7 @@ func (d *Deadlines) silentSince(slot uint32) LeaseTime {
 //
 // The usual interval is the mean since the grant. Only the wall times of a lease survive a restart,
 // and they include outages. A mean beyond T must be due to one, and says nothing about the holder.
-func lateAfter(l *leases.Lease) LeaseTime {
+func lateAfter(l *lease.Live) LeaseTime {
 	ttl := LeaseTime(l.TTL)
 	if l.Renewals == 0 {
 		return ttl / 2
@@ -114,10 +114,9 @@ func lateAfter(l *leases.Lease) LeaseTime {
 
 // needsPromptExpiry reports whether an alert or a load balancer waits for the end of a device, or of one of
 // the children that end with it.
-func (s *State) needsPromptExpiry(device *leases.Lease) bool {
+func (s *State) needsPromptExpiry(device *lease.Live) bool {
 	found := s.isDeclaredOrServes(device)
-	s.families.children.AscendRange(kin{parent: device.Epoch}, kin{parent: device.Epoch + 1}, func(k kin) bool {
-		slot, _ := s.leases.FindEpoch(k.epoch)
+	s.leases.VisitChildren(device.Epoch, func(slot uint32) bool {
 		found = found || s.isDeclaredOrServes(s.leases.At(slot))
 		return !found
 	})
@@ -125,7 +124,7 @@ func (s *State) needsPromptExpiry(device *leases.Lease) bool {
 }
 
 // isDeclaredOrServes reports whether a lease has a declared id, or is an address of a service.
-func (s *State) isDeclaredOrServes(l *leases.Lease) bool {
+func (s *State) isDeclaredOrServes(l *lease.Live) bool {
 	group := s.leases.Group(l.Group)
 	serves := group.Service != "" && l.Packed.Details().HasAddress()
 	return serves || s.isDeclared(group.NS(), l.ID())

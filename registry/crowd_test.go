@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // crowdBench is a leader whose wall clock runs with its lease clock. It expires what is due, and notes when.
@@ -38,7 +39,7 @@ func (c *crowdBench) do(command Command) Result {
 	return result
 }
 
-func (c *crowdBench) add(id string, ttl time.Duration, spec Spec) {
+func (c *crowdBench) add(id string, ttl time.Duration, spec lease.Spec) {
 	c.t.Helper()
 	c.epochs[id] = c.do(&Grant{NS: "ns", ID: id, TTL: uint32(ttl.Milliseconds()), Spec: spec}).Lease.Epoch
 }
@@ -46,11 +47,13 @@ func (c *crowdBench) add(id string, ttl time.Duration, spec Spec) {
 // addPeople registers the devices p0, p1 and so on, each with an owner of its own.
 func (c *crowdBench) addPeople(count int, ttl time.Duration) {
 	for i := range count {
-		c.add(fmt.Sprint("p", i), ttl, Spec{Owner: fmt.Sprint("owner", i)})
+		c.add(fmt.Sprint("p", i), ttl, lease.Spec{Owner: fmt.Sprint("owner", i)})
 	}
 }
 
-func (c *crowdBench) childOf(id string) Parent { return Parent{ID: id, Epoch: c.epochs[id]} }
+func (c *crowdBench) childOf(id string) lease.Parent {
+	return lease.Parent{ID: id, Epoch: c.epochs[id]}
+}
 
 func (c *crowdBench) renew(ids ...string) {
 	c.t.Helper()
@@ -146,19 +149,19 @@ func TestDevicesWaitAtLeastOneTTLAfterALateReturn(t *testing.T) {
 func TestOnlyUndeclaredDevicesWaitForACrowd(t *testing.T) {
 	c := newCrowdBench(t)
 	c.addPeople(20, crowdTTL)
-	c.add("instance", crowdTTL, Spec{Service: "web"})
-	c.add("owned-server", crowdTTL, Spec{Owner: "team", Service: "web", Address: "10.0.0.1"})
-	c.add("declared", crowdTTL, Spec{Owner: "declared"})
-	c.add("job", crowdTTL, Spec{Owner: "ops", Pinged: true})
+	c.add("instance", crowdTTL, lease.Spec{Service: "web"})
+	c.add("owned-server", crowdTTL, lease.Spec{Owner: "team", Service: "web", Address: "10.0.0.1"})
+	c.add("declared", crowdTTL, lease.Spec{Owner: "declared"})
+	c.add("job", crowdTTL, lease.Spec{Owner: "ops", Pinged: true})
 	for _, parent := range []string{"gateway", "laptop", "tab"} {
-		c.add(parent, crowdTTL, Spec{Owner: parent})
+		c.add(parent, crowdTTL, lease.Spec{Owner: parent})
 	}
-	c.add("valve", 0, Spec{Parent: c.childOf("gateway")})
-	c.add("preview", 0, Spec{Parent: c.childOf("laptop"), Service: "web", Address: "10.0.0.2"})
-	c.add("seat", 0, Spec{Parent: c.childOf("tab"), Service: "lobby"})
-	c.add("upload", crowdTTL, Spec{Parent: c.childOf("tab")})
+	c.add("valve", 0, lease.Spec{Parent: c.childOf("gateway")})
+	c.add("preview", 0, lease.Spec{Parent: c.childOf("laptop"), Service: "web", Address: "10.0.0.2"})
+	c.add("seat", 0, lease.Spec{Parent: c.childOf("tab"), Service: "lobby"})
+	c.add("upload", crowdTTL, lease.Spec{Parent: c.childOf("tab")})
 	c.do(&WriteIncidents{Records: []IncidentRecord{declaring("declared", "{}"), declaring("valve", "{}")}})
-	lock := Grant{NS: "ns", ID: "report:tab", TTL: uint32(crowdTTL.Milliseconds()), Spec: Spec{Owner: "tab"}}
+	lock := Grant{NS: "ns", ID: "report:tab", TTL: uint32(crowdTTL.Milliseconds()), Spec: lease.Spec{Owner: "tab"}}
 	c.epochs[lock.ID] = c.do(&Contend{Grant: lock, Limit: 1}).Lease.Epoch
 	c.changeLeader()
 
@@ -177,7 +180,7 @@ func TestCrowdCountsTowardsMassExpiryProtection(t *testing.T) {
 	c := newCrowdBench(t)
 	c.r.Protect([]Protection{{NS: "ns", Threshold: 0.3, MinPopulation: 20, MaxHold: time.Minute, Window: time.Minute}})
 	c.addPeople(20, crowdTTL)
-	c.add("instance", crowdTTL, Spec{Service: "web"})
+	c.add("instance", crowdTTL, lease.Spec{Service: "web"})
 	c.changeLeader()
 
 	c.trickle(3, 6*time.Second, 0)
@@ -205,7 +208,7 @@ func TestNobodyWaitsWithoutACrowd(t *testing.T) {
 		"the tabs of one person are late": func(c *crowdBench) {
 			tabs := []string{"tab1", "tab2", "tab3", "tab4"}
 			for _, id := range tabs {
-				c.add(id, crowdTTL, Spec{Owner: "ann"})
+				c.add(id, crowdTTL, lease.Spec{Owner: "ann"})
 			}
 			c.changeLeader()
 			c.runTo(9 * time.Second)
@@ -214,7 +217,7 @@ func TestNobodyWaitsWithoutACrowd(t *testing.T) {
 		"instances are late": func(c *crowdBench) {
 			instances := []string{"web1", "web2", "web3", "web4"}
 			for _, id := range instances {
-				c.add(id, crowdTTL, Spec{Service: "web"})
+				c.add(id, crowdTTL, lease.Spec{Service: "web"})
 			}
 			c.changeLeader()
 			c.runTo(9 * time.Second)
@@ -233,7 +236,7 @@ func TestNobodyWaitsWithoutACrowd(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := newCrowdBench(t)
 			c.addPeople(5, crowdTTL)
-			c.add("dead", crowdTTL, Spec{Owner: "gone"})
+			c.add("dead", crowdTTL, lease.Spec{Owner: "gone"})
 
 			script(c)
 
@@ -260,7 +263,7 @@ func TestSensorsThatAlwaysReportLateAreNoCrowd(t *testing.T) {
 	for round := range 3 {
 		c.trickle(5, time.Duration(round+1)*period, 0)
 	}
-	c.add("dead", ttl, Spec{Owner: "gone"})
+	c.add("dead", ttl, lease.Spec{Owner: "gone"})
 	c.changeLeader()
 
 	c.trickle(5, period, time.Second)
@@ -271,7 +274,7 @@ func TestSensorsThatAlwaysReportLateAreNoCrowd(t *testing.T) {
 func TestCrowdDelaysExpiryForTwoMinutesAtMost(t *testing.T) {
 	c := newCrowdBench(t)
 	c.addPeople(120, crowdTTL)
-	c.add("slow", 5*time.Minute, Spec{Owner: "slow"})
+	c.add("slow", 5*time.Minute, lease.Spec{Owner: "slow"})
 	c.changeLeader()
 
 	c.trickle(119, time.Second, time.Second)
@@ -285,7 +288,7 @@ func TestNewLeaderInheritsNoCrowd(t *testing.T) {
 	c.addPeople(3, time.Minute)
 	c.changeLeader()
 	c.trickle(3, 40*time.Second, 0) // devices would wait for another minute
-	c.add("brief", crowdTTL, Spec{Owner: "brief"})
+	c.add("brief", crowdTTL, lease.Spec{Owner: "brief"})
 
 	c.changeLeader()
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/internal/ordered"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/wheel"
 )
 
@@ -22,7 +23,6 @@ const (
 const (
 	trustAfter = 3                 // ticks on time after a stall, before the next burial
 	trustLate  = 50                // late ticks that do as well, for a process that is never on time
-	marginMax  = 100               // milliseconds
 	repeatMS   = 500               // until a burial that did not come back is proposed again
 	wheelMS    = 16                // lease-clock milliseconds of one tick of the wheel
 	tickWork   = 30_000            // most leases that one Tick moves in a wheel
@@ -154,9 +154,6 @@ func (d *Deadlines) startLoaded(slot, ttl uint32) {
 	d.startLease(slot, ttl)
 }
 
-// margin returns how much longer than its TTL a silent lease lives.
-func margin(ttl uint32) LeaseTime { return LeaseTime(min(marginMax, ttl/10)) }
-
 // tick advances the clock and handles the leases that fired. Its work is bounded.
 func (d *Deadlines) tick(mono time.Duration) (stall time.Duration) {
 	stall = d.clock.tick(mono)
@@ -271,3 +268,5 @@ func (c *clock) read(mono time.Duration) LeaseTime {
 // behind tells whether a tick is overdue. Until it comes, it is unknown how long the
 // process did not run.
 func (c *clock) behind(mono time.Duration) bool { return !c.begun || mono-c.last > c.limit() }
+
+func margin(ttl uint32) LeaseTime { return LeaseTime(lease.MarginMS(ttl)) }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const ms = time.Millisecond
@@ -108,7 +109,7 @@ func TestSilentLeaseIsDueAfterItsTTLAndMargin(t *testing.T) {
 			t.Errorf("age %d, overdue %d, want %d, %d", b.AgeMS, b.OverdueMS, tt.ttl+late, late)
 		}
 		r, ev := c.applyOne(x)
-		if r.Buried != 1 || ev.Type != EventExpired || ev.Certificate.OverdueMS != uint64(late) || ev.Certificate.Cause != CauseExpired {
+		if r.Buried != 1 || ev.Type != EventExpired || ev.EndRecord.OverdueMS != uint64(late) || ev.EndRecord.Cause != lease.CauseExpired {
 			t.Errorf("burial: %+v, %+v", r, ev)
 		}
 		if c.r.deadlines.wheel.Len() != 0 {
@@ -136,7 +137,7 @@ func TestRenewalMovesTheDeadlineAndARepeatedOneDoesNot(t *testing.T) {
 	if x.Burials[0].Seq != 5 {
 		t.Errorf("buried at seq %d", x.Burials[0].Seq)
 	}
-	l, _ := c.r.Lease("ns", "a")
+	l, _ := c.r.Leases().Get("ns", "a")
 	if got, want := c.r.Remaining(l.Slot, c.mono), int64((1600*ms-at)/ms); got != want {
 		t.Errorf("remaining %d, want %d", got, want)
 	}
@@ -292,7 +293,7 @@ func TestSuspendDoesNotCount(t *testing.T) {
 	c.runFor(5 * time.Second)
 	c.mono += time.Hour
 	c.r.Tick(c.mono)
-	l, _ := c.r.Lease("ns", "a")
+	l, _ := c.r.Leases().Get("ns", "a")
 	if got := c.r.Remaining(l.Slot, c.mono); got != 4880 {
 		t.Errorf("remaining %d, want 5000 less the cap of one tick", got)
 	}
@@ -439,7 +440,7 @@ func TestManyEndAtOnceInSteps(t *testing.T) {
 			calls++
 		}
 	}
-	if due != n || c.r.Len() != 0 {
+	if due != n || c.r.Leases().Len() != 0 {
 		t.Errorf("buried %d of %d in %d calls", due, n, calls)
 	}
 }

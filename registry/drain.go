@@ -3,6 +3,7 @@ package registry
 import (
 	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // A lease drains for one of two reasons. It is critical if its check has failed, and its holder ends
@@ -18,36 +19,25 @@ func (s *State) KeepsDrain(ns, id string) bool {
 	return s.core.Rules >= core.DrainRules && s.incidents.Get(IncidentKey{Table: DrainTable, NS: ns, Name: id}) != ""
 }
 
-// ObeysKeptDrain reports whether a kept drain holds such a lease at a rules level. The exceptions get
-// no traffic: contenders for a lock, and jobs, which are pinged and have neither an address nor a port.
-func (s *Spec) ObeysKeptDrain(rules uint32) bool {
-	if s.Pinged {
-		return rules >= core.PingedDrainRules && (s.Address != "" || s.Port != 0)
-	}
-	return !s.Contends
-}
-
-func (s *State) mustDrain(ns, id string, spec *Spec) bool {
+func (s *State) mustDrain(ns, id string, spec *lease.Spec) bool {
 	return spec.ObeysKeptDrain(s.core.Rules) && s.KeepsDrain(ns, id)
 }
 
 // applyKeptDrain drains the changed copy l of a live lease if its id has a kept drain. A pinged lease
 // comes under that drain when it gets an address, or when the rules level rises.
-func (s *State) applyKeptDrain(l *Lease) {
-	if s.core.Rules >= core.PingedDrainRules && !l.drains() && s.mustDrain(l.NS, l.ID, &l.Spec) {
-		*l = (&Patch{State: new(Draining)}).patched(*l)
+func (s *State) applyKeptDrain(l *lease.Lease) {
+	if s.core.Rules >= core.PingedDrainRules && !l.Drains() && s.mustDrain(l.NS, l.ID, &l.Spec) {
+		*l = (&Patch{State: new(lease.Draining)}).patched(*l)
 	}
 }
 
 // updateEvent returns the type of the event for a change of a live lease.
-func updateEvent(before, after *Lease) EventType {
-	if !before.drains() && after.drains() {
+func updateEvent(before, after *lease.Lease) EventType {
+	if !before.Drains() && after.Drains() {
 		return EventDraining
 	}
 	return EventUpdated
 }
-
-func (l *Lease) isDrained() bool { return l.drains() && !l.Spec.Check.Critical }
 
 // inheritsDrain reports whether a new lease begins drained. The lease that it replaces has ended by now.
 func (s *State) inheritsDrain(c *Grant) bool {
@@ -61,19 +51,19 @@ func (s *State) inheritsDrain(c *Grant) bool {
 
 // resolveDrain returns the state and the check that a patch gives the lease l; nil keeps a value.
 // A check without a state is the holder's report.
-func (s *State) resolveDrain(c *Patch, l *Lease) (*LeaseState, *CheckResult) {
+func (s *State) resolveDrain(c *Patch, l *lease.Lease) (*lease.State, *lease.CheckResult) {
 	state, check := c.State, c.Check
 	switch {
 	case s.core.Rules < core.DrainRules || state != nil || check == nil:
-	case l.isDrained():
+	case l.IsDrained():
 		check = nil
 	case check.Critical:
-		state = new(Draining)
+		state = new(lease.Draining)
 	default:
-		state = new(Alive)
+		state = new(lease.Alive)
 	}
-	if state != nil && *state == Alive && s.mustDrain(l.NS, l.ID, &l.Spec) {
-		state, check = new(Draining), &CheckResult{}
+	if state != nil && *state == lease.Alive && s.mustDrain(l.NS, l.ID, &l.Spec) {
+		state, check = new(lease.Draining), &lease.CheckResult{}
 	}
 	return state, check
 }

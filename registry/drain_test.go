@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Each script is a list of steps on one id, with the state that the last step leaves.
@@ -57,27 +58,27 @@ func TestDrainsAndChecks(t *testing.T) {
 				level--
 			}
 			b := newBenchAt(t, &SetRules{Level: level})
-			var last Lease
+			var last lease.Lease
 			key := IncidentKey{Table: DrainTable, NS: "ns", Name: "a"}
 			for step := range strings.FieldsSeq(strings.TrimPrefix(script, "old")) {
 				grant, burials := Grant{NS: "ns", ID: "a", TTL: 1000}, []Burial{{Epoch: last.Epoch}}
-				patch := func(state *LeaseState, check *CheckResult) Command {
+				patch := func(state *lease.State, check *lease.CheckResult) Command {
 					return &Patch{NS: "ns", ID: "a", Epoch: last.Epoch, State: state, Check: check}
 				}
 				command := map[string]Command{
 					"grant":    &grant,
 					"continue": &Grant{NS: "ns", ID: "a", TTL: 1000, Continues: last.Epoch},
-					"sick":     &Grant{NS: "ns", ID: "a", TTL: 1000, Draining: true, Spec: Spec{Check: CheckResult{Critical: true}}},
+					"sick":     &Grant{NS: "ns", ID: "a", TTL: 1000, Draining: true, Spec: lease.Spec{Check: lease.CheckResult{Critical: true}}},
 					"ping":     &Ping{NS: "ns", ID: "a", TTL: 1000},
 					"serve":    &Ping{NS: "ns", ID: "a", TTL: 1000, Address: new("192.0.2.1")},
 					"crash":    &Ping{NS: "ns", ID: "a", Failed: true},
 					"move":     &Patch{NS: "ns", ID: "a", Epoch: last.Epoch, Port: new(uint16(80))},
 					"raise6":   &SetRules{Level: core.PingedDrainRules},
 					"contend":  &Contend{Grant: grant, Limit: 1},
-					"drain":    patch(new(Draining), &CheckResult{}),
-					"undo":     patch(new(Alive), nil),
-					"fail":     patch(nil, &CheckResult{Critical: true, Output: "503"}),
-					"pass":     patch(nil, &CheckResult{}),
+					"drain":    patch(new(lease.Draining), &lease.CheckResult{}),
+					"undo":     patch(new(lease.Alive), nil),
+					"fail":     patch(nil, &lease.CheckResult{Critical: true, Output: "503"}),
+					"pass":     patch(nil, &lease.CheckResult{}),
 					"hold":     &Hold{Term: 1, NS: "ns", Reason: "many", Burials: burials},
 					"expire":   &Expire{Term: 1, Burials: burials},
 					"keep":     &WriteIncidents{Records: []IncidentRecord{{Key: key, Value: "{}"}}},
@@ -90,16 +91,16 @@ func TestDrainsAndChecks(t *testing.T) {
 					continue
 				}
 				b.wantCode(core.OK, command)
-				l, alive := b.r.Lease("ns", "a")
+				l, alive := b.r.Leases().Get("ns", "a")
 				if alive {
 					last = l
 				}
-				if step == "expire" && alive || step == "hold" && l.State != Held {
+				if step == "expire" && alive || step == "hold" && l.State != lease.Held {
 					t.Fatalf("%s had no effect", step)
 				}
 			}
 			got := last.State.String()
-			if last.State == Draining {
+			if last.State == lease.Draining {
 				got = map[bool]string{true: "critical", false: "drained"}[last.Spec.Check.Critical]
 			}
 			if got != want {

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/internal/lib/minheap"
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // The weights of end records. They are part of the rules.
@@ -54,9 +54,9 @@ const visits = ":"
 
 // queueName returns the service of an end record, or visits for a device, a membership, a lease
 // whose id can be that of a contender, and a clean end without a service.
-func (c *certificate) queueName(ties *leases.Ties) string {
+func (c *certificate) queueName(ties *lease.Relations) string {
 	switch {
-	case ties.Owner != "", ties.IsChild() && !c.details.IsInstance():
+	case ties.Owner != "", ties.IsChild() && !c.Details.IsInstance():
 		return visits
 	case c.Service == "" && (!c.Died() || !ties.Pinged && strings.Contains(c.ID, ":")):
 		return visits
@@ -110,7 +110,7 @@ func (e *endShares) remove(c *certificate) {
 func (e *endShares) reweigh(q *endQueue, c *certificate, more int) {
 	share := q.share
 	share.weight -= q.weigh(routineAcross)
-	q.size += uint64(more * (endWeight + len(c.details)))
+	q.size += uint64(more * (endWeight + len(c.Details)))
 	if q.name != visits && c.Died() {
 		q.deaths += more
 	}

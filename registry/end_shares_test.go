@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // newEndsBench returns a bench at a rules level that keeps so many end records in each list.
@@ -20,7 +21,7 @@ func newEndsBench(t testing.TB, level, most uint32) *bench {
 }
 
 // come grants a lease and ends it, as failed or cleanly.
-func (b *bench) come(ns, id string, spec Spec, failed bool) {
+func (b *bench) come(ns, id string, spec lease.Spec, failed bool) {
 	b.t.Helper()
 	l := b.mustGrant(&Grant{NS: ns, ID: id, TTL: 1000, Spec: spec})
 	b.entry(&Leave{NS: ns, ID: id, Epoch: l.Epoch, Failed: failed})
@@ -33,21 +34,21 @@ func (b *bench) keeps(ns, id string) bool {
 
 func TestFloodsSpareTheDeathsOfAService(t *testing.T) {
 	floods := map[string]func(b *bench, ns, n string){
-		"devices":         func(b *bench, ns, n string) { b.come(ns, "tab"+n, Spec{Owner: "u" + n}, false) },
-		"dead devices":    func(b *bench, ns, n string) { b.come(ns, "tab"+n, Spec{Owner: "u" + n, Service: "pay"}, true) },
-		"turns of a lock": func(b *bench, ns, n string) { b.come(ns, "lock:"+n, Spec{}, false) },
-		"failed turns":    func(b *bench, ns, n string) { b.come(ns, "lock"+n+":a", Spec{}, true) },
-		"runs of a job":   func(b *bench, ns, n string) { b.come(ns, "run"+n, Spec{Service: "job"}, false) },
-		"many jobs":       func(b *bench, ns, n string) { b.come(ns, "run"+n, Spec{Service: "job" + n}, false) },
-		"a crash loop":    func(b *bench, ns, n string) { b.come(ns, "web"+n, Spec{Service: "web"}, true) },
+		"devices":         func(b *bench, ns, n string) { b.come(ns, "tab"+n, lease.Spec{Owner: "u" + n}, false) },
+		"dead devices":    func(b *bench, ns, n string) { b.come(ns, "tab"+n, lease.Spec{Owner: "u" + n, Service: "pay"}, true) },
+		"turns of a lock": func(b *bench, ns, n string) { b.come(ns, "lock:"+n, lease.Spec{}, false) },
+		"failed turns":    func(b *bench, ns, n string) { b.come(ns, "lock"+n+":a", lease.Spec{}, true) },
+		"runs of a job":   func(b *bench, ns, n string) { b.come(ns, "run"+n, lease.Spec{Service: "job"}, false) },
+		"many jobs":       func(b *bench, ns, n string) { b.come(ns, "run"+n, lease.Spec{Service: "job" + n}, false) },
+		"a crash loop":    func(b *bench, ns, n string) { b.come(ns, "web"+n, lease.Spec{Service: "web"}, true) },
 	}
 	for name, flood := range floods {
 		for _, ns := range []string{"shop", "chat"} {
 			for level, want := range map[uint32]bool{core.EndShareRules - 1: false, core.EndShareRules: true} {
 				b := newEndsBench(t, level, 20)
-				b.come("shop", "pay-1", Spec{Service: "pay"}, true)
-				b.come("shop", "pay-2", Spec{Service: "pay"}, false)
-				b.come("quiet", "tab", Spec{Owner: "ann"}, false)
+				b.come("shop", "pay-1", lease.Spec{Service: "pay"}, true)
+				b.come("shop", "pay-2", lease.Spec{Service: "pay"}, false)
+				b.come("quiet", "tab", lease.Spec{Owner: "ann"}, false)
 				for i := range 100 {
 					if flood(b, ns, fmt.Sprint(i)); i == 50 {
 						b.reload()
@@ -66,7 +67,7 @@ func TestFloodsOfChildrenAndPingsSpareOtherDeaths(t *testing.T) {
 	b := newEndsBench(t, core.EndShareRules, 20)
 	machine := b.mustGrant(&Grant{NS: "ns", ID: "agent:a", TTL: 1000})
 	service := childOf(machine, "pay@a", "pay")
-	service.Spec.Meta = []Pair{consulMarker}
+	service.Spec.Meta = []lease.Pair{consulMarker}
 	b.entry(service, &Evict{NS: "ns", ID: "pay@a"}, &Ping{NS: "ns", ID: "backup", TTL: 1000, Failed: true})
 	for i := range 100 {
 		id := fmt.Sprint("flag", i)
@@ -80,10 +81,10 @@ func TestFloodsOfChildrenAndPingsSpareOtherDeaths(t *testing.T) {
 func TestVisitsLeaveMostOfAListToTheDeathsOfAnotherNamespace(t *testing.T) {
 	b := newEndsBench(t, core.EndShareRules, 100)
 	for i := range 70 {
-		b.come("shop", fmt.Sprint("pay", i), Spec{Service: "pay"}, true)
+		b.come("shop", fmt.Sprint("pay", i), lease.Spec{Service: "pay"}, true)
 	}
 	for i := range 200 {
-		b.come("chat", fmt.Sprint("tab", i), Spec{Owner: "ann"}, false)
+		b.come("chat", fmt.Sprint("tab", i), lease.Spec{Owner: "ann"}, false)
 	}
 	if !b.keeps("shop", "pay0") || !b.keeps("chat", "tab199") {
 		t.Error("the oldest death or the newest visit is gone")
@@ -94,10 +95,10 @@ func TestLargeEndRecordsPushOutTheirOwnKind(t *testing.T) {
 	b := newEndsBench(t, core.EndShareRules, 0)
 	b.r.certificates.lists[plainEnds].detailBytes = maxDetailBytes - 100_000
 	for i := range 20 {
-		b.come("shop", fmt.Sprint("pay", i), Spec{Service: "pay"}, true)
+		b.come("shop", fmt.Sprint("pay", i), lease.Spec{Service: "pay"}, true)
 	}
 	for i := range 20 {
-		b.come("other", fmt.Sprint("web", i), Spec{Service: "web", Address: strings.Repeat("x", 20_000)}, true)
+		b.come("other", fmt.Sprint("web", i), lease.Spec{Service: "web", Address: strings.Repeat("x", 20_000)}, true)
 	}
 	if !b.keeps("shop", "pay0") || b.keeps("other", "web0") {
 		t.Error("the small records gave way")
@@ -106,10 +107,10 @@ func TestLargeEndRecordsPushOutTheirOwnKind(t *testing.T) {
 
 func TestOlderEndsOfAnIDGoWithItsNewerEnd(t *testing.T) {
 	b := newEndsBench(t, core.EndShareRules, 5)
-	b.come("ns", "a", Spec{Service: "pay"}, true)
-	b.come("ns", "a", Spec{Owner: "ann"}, false)
+	b.come("ns", "a", lease.Spec{Service: "pay"}, true)
+	b.come("ns", "a", lease.Spec{Owner: "ann"}, false)
 	for i := range 10 {
-		b.come("ns", fmt.Sprint(i), Spec{Owner: "ann"}, false)
+		b.come("ns", fmt.Sprint(i), lease.Spec{Owner: "ann"}, false)
 	}
 	if b.reload(); b.keeps("ns", "a") {
 		t.Error("an old death is the newest end of its id again")
@@ -159,7 +160,7 @@ func TestEndRecordsGiveWayAsInTheModel(t *testing.T) {
 		var ends []weighedEnd
 		reloadAt := rapid.IntRange(0, 39).Draw(rt, "reload")
 		for i := range 40 {
-			spec := Spec{
+			spec := lease.Spec{
 				Service: rapid.SampledFrom([]string{"pay", "web", "job"}).Draw(rt, "service"),
 				Owner:   rapid.SampledFrom([]string{"", "", "ann"}).Draw(rt, "owner"),
 				Address: rapid.SampledFrom([]string{"", "", "10.0.0.1"}).Draw(rt, "address"),
@@ -167,7 +168,7 @@ func TestEndRecordsGiveWayAsInTheModel(t *testing.T) {
 			e := weighedEnd{
 				ns: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "ns"), id: fmt.Sprint(rapid.IntRange(0, 9).Draw(rt, "id")),
 				queue: spec.Service, epoch: b.r.core.Revision + 1, died: rapid.Bool().Draw(rt, "died"),
-				size: uint64(endWeight + len(new(spec.content()).Details())),
+				size: uint64(endWeight + len(spec.Details())),
 			}
 			if spec.Owner != "" {
 				e.queue = visits
@@ -180,7 +181,7 @@ func TestEndRecordsGiveWayAsInTheModel(t *testing.T) {
 			if i == reloadAt {
 				b.reload()
 			}
-			lost := slices.ContainsFunc(ends, func(e weighedEnd) bool { _, kept := b.r.CertificateOf(e.epoch); return !kept })
+			lost := slices.ContainsFunc(ends, func(e weighedEnd) bool { _, kept := b.r.EndRecordOf(e.epoch); return !kept })
 			if lost || b.r.IDCount() != len(ends) {
 				rt.Fatalf("%d records are kept, want %+v", b.r.IDCount(), ends)
 			}

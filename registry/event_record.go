@@ -3,7 +3,7 @@ package registry
 import (
 	"encoding/binary"
 
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -76,41 +76,41 @@ func appendEvent(dst []byte, ev *Event, cluster uint64) []byte {
 		dst = binary.AppendVarint(dst, ev.At-ev.LastSeen)
 	}
 	if carried&eventLease != 0 {
-		dst = ev.appendLease(appendSpec(dst, &ev.Lease.Spec), ev.Lease)
+		dst = ev.appendLease(lease.AppendSpec(dst, &ev.Lease.Spec), ev.Lease)
 	}
 	if carried&eventBefore != 0 {
 		if carried&eventSameSpec == 0 {
-			dst = appendSpec(dst, &ev.Before.Spec)
+			dst = lease.AppendSpec(dst, &ev.Before.Spec)
 		}
 		dst = ev.appendLease(dst, ev.Before)
 	}
-	if c := ev.Certificate; c != nil {
-		dst = record.AppendString(dst, c.Judge)
-		dst = record.AppendUvarints(dst, c.Term, c.LastRenewalAgeMS, c.OverdueMS, uint64(c.JudgeStallMS))
+	if c := ev.EndRecord; c != nil {
+		dst = record.AppendString(dst, c.Leader)
+		dst = record.AppendUvarints(dst, c.Term, c.LastRenewalAgeMS, c.OverdueMS, uint64(c.LeaderStallMS))
 	}
 	if carried&eventEvictedBy != 0 {
-		dst = record.AppendString(dst, ev.Certificate.EvictedBy)
+		dst = record.AppendString(dst, ev.EndRecord.EvictedBy)
 	}
-	if c := ev.Certificate; c != nil && c.Failed {
+	if c := ev.EndRecord; c != nil && c.Failed {
 		dst = record.AppendString(dst, c.Reason)
 	}
 	return dst
 }
 
 func (ev *Event) carried() byte {
-	same := ev.Lease != nil && ev.Before != nil && ev.Lease.Spec.equal(&ev.Before.Spec)
+	same := ev.Lease != nil && ev.Before != nil && ev.Lease.Spec.Equal(&ev.Before.Spec)
 	return record.Bit(ev.Lease != nil, eventLease) | record.Bit(ev.Before != nil, eventBefore) |
-		record.Bit(ev.Certificate != nil, eventCertificate) | record.Bit(same, eventSameSpec) |
-		record.Bit(ev.Certificate != nil && ev.Certificate.RenewedAt != 0, eventRenewed) |
-		record.Bit(ev.Certificate != nil && ev.Certificate.EvictedBy != "", eventEvictedBy) |
-		record.Bit(ev.Certificate != nil && ev.Certificate.details != "", eventSpec) | record.Bit(ev.presence() != 0, eventPresence)
+		record.Bit(ev.EndRecord != nil, eventCertificate) | record.Bit(same, eventSameSpec) |
+		record.Bit(ev.EndRecord != nil && ev.EndRecord.RenewedAt != 0, eventRenewed) |
+		record.Bit(ev.EndRecord != nil && ev.EndRecord.EvictedBy != "", eventEvictedBy) |
+		record.Bit(ev.EndRecord != nil && ev.EndRecord.Details != "", eventSpec) | record.Bit(ev.presence() != 0, eventPresence)
 }
 
 // presence returns the bits of an event about a lease with ties, or about a failure. People come
 // and go, so only a device that falls silent or fails can flap.
 func (ev *Event) presence() byte {
 	bits := record.Bit(ev.OwnerFirst, presenceFirst) | record.Bit(ev.OwnerLast, presenceLast) | record.Bit(ev.OwnerStatus, presenceStatus)
-	if c := ev.Certificate; c != nil {
+	if c := ev.EndRecord; c != nil {
 		spec := &ev.Before.Spec
 		calm := c.WithParent || spec.Owner != "" && !(spec.IsDevice() && (ev.Type == EventExpired || c.Failed))
 		bits |= record.Bit(c.WithParent, presenceWithParent) | record.Bit(calm, presenceCalm) | record.Bit(c.Failed, presenceFailed)
@@ -118,9 +118,9 @@ func (ev *Event) presence() byte {
 	return bits
 }
 
-// appendLease appends a lease without its Spec. Revisions and times are differences to
+// AppendLease appends a lease without its Spec. Revisions and times are differences to
 // those of the event, which makes most of them short.
-func (ev *Event) appendLease(dst []byte, l *Lease) []byte {
+func (ev *Event) appendLease(dst []byte, l *lease.Lease) []byte {
 	dst = record.AppendString(append(dst, byte(l.State)|byte(l.Resumes)<<4), l.HeldReason)
 	dst = record.AppendUvarints(dst, ev.Revision-l.Epoch, ev.Revision-l.Revision, l.Seq, uint64(l.TTL), l.Renewals, l.Missed)
 	return binary.AppendVarint(binary.AppendVarint(dst, ev.At-l.GrantedAt), ev.At-l.RenewedAt)
@@ -144,30 +144,30 @@ func (e eventRecord) decode(revision uint64) (Event, error) {
 		ev.LastSeen = ev.At - r.Varint()
 	}
 	if carried&eventLease != 0 {
-		ev.Lease = r.eventLease(&ev, r.spec())
+		ev.Lease = r.eventLease(&ev, lease.ReadSpec(&r.Reader))
 		ev.Epoch, ev.Service = ev.Lease.Epoch, ev.Lease.Spec.Service
 	}
 	if carried&eventBefore != 0 {
 		ev.Before = r.eventBefore(&ev, carried)
 	}
 	if carried&eventCertificate != 0 {
-		ev.Certificate = r.eventCertificate(&ev)
+		ev.EndRecord = r.eventCertificate(&ev)
 		if carried&eventRenewed != 0 {
-			ev.Certificate.RenewedAt = ev.Before.RenewedAt
+			ev.EndRecord.RenewedAt = ev.Before.RenewedAt
 		}
 		if carried&eventEvictedBy != 0 {
-			ev.Certificate.EvictedBy = r.Text()
+			ev.EndRecord.EvictedBy = r.Text()
 		}
 		if carried&eventSpec != 0 {
-			ev.Certificate.setSpec(&ev.Before.Spec)
+			ev.EndRecord.SetSpec(&ev.Before.Spec)
 		}
-		ev.Certificate.WithParent = presence&presenceWithParent != 0
+		ev.EndRecord.WithParent = presence&presenceWithParent != 0
 	}
 	if presence&presenceFailed != 0 {
 		if ev.Type != EventLeft {
 			return Event{}, record.ErrMalformed
 		}
-		ev.Certificate.Failed, ev.Certificate.Reason = true, r.Text()
+		ev.EndRecord.Failed, ev.EndRecord.Reason = true, r.Text()
 	}
 	return ev, r.err()
 }
@@ -195,33 +195,33 @@ func (t EventType) mayCarry(carried byte) bool {
 	return false
 }
 
-func (r *reader) eventLease(ev *Event, spec Spec) *Lease {
-	states := LeaseState(r.Byte())
-	l := &Lease{NS: ev.NS, ID: ev.ID, Spec: spec, State: states & 0xf, Resumes: states >> 4, HeldReason: r.Text()}
+func (r *reader) eventLease(ev *Event, spec lease.Spec) *lease.Lease {
+	states := lease.State(r.Byte())
+	l := &lease.Lease{NS: ev.NS, ID: ev.ID, Spec: spec, State: states & 0xf, Resumes: states >> 4, HeldReason: r.Text()}
 	l.Epoch, l.Revision = ev.Revision-r.Uvarint(), ev.Revision-r.Uvarint()
 	l.Seq, l.TTL, l.Renewals, l.Missed = r.Uvarint(), r.Uvarint32(), r.Uvarint(), r.Uvarint()
 	l.GrantedAt, l.RenewedAt = ev.At-r.Varint(), ev.At-r.Varint()
-	if !leases.ValidState(leases.State(l.State), leases.State(l.Resumes)) {
+	if !lease.ValidState(l.State, l.Resumes) {
 		r.Fail()
 	}
 	return l
 }
 
-func (r *reader) eventBefore(ev *Event, carried byte) *Lease {
+func (r *reader) eventBefore(ev *Event, carried byte) *lease.Lease {
 	if carried&eventSameSpec != 0 {
 		return r.eventLease(ev, ev.Lease.Spec)
 	}
-	return r.eventLease(ev, r.spec())
+	return r.eventLease(ev, lease.ReadSpec(&r.Reader))
 }
 
 // eventCertificate reads the certificate of ev.Before.
-func (r *reader) eventCertificate(ev *Event) *Certificate {
+func (r *reader) eventCertificate(ev *Event) *lease.EndRecord {
 	b := ev.Before
-	c := &Certificate{
+	c := &lease.EndRecord{
 		NS: ev.NS, ID: ev.ID, Service: b.Spec.Service, Epoch: b.Epoch, Cause: ev.Type.cause(), At: ev.At,
-		Revision: ev.Revision, LastSeq: b.Seq, TTL: b.TTL, Missed: b.Missed, Judge: r.Text(),
+		Revision: ev.Revision, LastSeq: b.Seq, TTL: b.TTL, Missed: b.Missed, Leader: r.Text(),
 	}
-	c.Term, c.LastRenewalAgeMS, c.OverdueMS, c.JudgeStallMS = r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint32()
+	c.Term, c.LastRenewalAgeMS, c.OverdueMS, c.LeaderStallMS = r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint32()
 	if ev.Lease == nil {
 		ev.Epoch, ev.Service = c.Epoch, c.Service
 	}
@@ -229,16 +229,16 @@ func (r *reader) eventCertificate(ev *Event) *Certificate {
 }
 
 // cause returns why the lease of an event of this type ended, 0 if it did not.
-func (t EventType) cause() Cause {
+func (t EventType) cause() lease.Cause {
 	switch t {
 	case EventExpired:
-		return CauseExpired
+		return lease.CauseExpired
 	case EventLeft:
-		return CauseLeft
+		return lease.CauseLeft
 	case EventEvicted:
-		return CauseEvicted
+		return lease.CauseEvicted
 	case EventReplaced:
-		return CauseReplaced
+		return lease.CauseReplaced
 	}
 	return 0
 }

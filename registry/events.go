@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/slotset"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -34,15 +35,15 @@ func (t EventType) String() string { return core.NameOf(eventNames[:], t) }
 // Event is one committed change of a lease. The revisions of events rise, with gaps
 // where mailboxes changed in between.
 type Event struct {
-	Revision    uint64
-	Type        EventType
-	NS, ID      string
-	Service     string
-	Epoch       uint64
-	At          int64        // Unix milliseconds
-	Lease       *Lease       // the lease after the event, nil if none is live
-	Before      *Lease       // the lease before the event, nil with EventRegistered
-	Certificate *Certificate // of the lease that the event ended, or nil
+	Revision  uint64
+	Type      EventType
+	NS, ID    string
+	Service   string
+	Epoch     uint64
+	At        int64            // Unix milliseconds
+	Lease     *lease.Lease     // the lease after the event, nil if none is live
+	Before    *lease.Lease     // the lease before the event, nil with EventRegistered
+	EndRecord *lease.EndRecord // of the lease that the event ended, or nil
 
 	OwnerFirst  bool  // Lease is a device, and its owner had none
 	OwnerLast   bool  // the device Before ended, and its owner has no other

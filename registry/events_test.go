@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -69,7 +70,7 @@ func TestForgettingEventsKeepsUp(t *testing.T) {
 	for i := range 3 * forgetFloor {
 		b.grant(fmt.Sprint(i))
 	}
-	heavy := Spec{Address: strings.Repeat("a", 50_000)}
+	heavy := lease.Spec{Address: strings.Repeat("a", 50_000)}
 	for i := range 30 {
 		var commands []Command
 		for j := range 5 {

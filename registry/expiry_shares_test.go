@@ -6,18 +6,19 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestMassExpiryDelaysNeitherLocksNorOtherServices(t *testing.T) {
 	c := newTickingBench(t)
 	crowd := make([]Grant, 10*expiryShare)
 	for i := range crowd {
-		crowd[i] = Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 1000, Spec: Spec{Service: "crowd"}}
+		crowd[i] = Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 1000, Spec: lease.Spec{Service: "crowd"}}
 	}
 	commands := []Command{
 		&SetRules{Level: core.LatestRules},
 		&GrantBatch{Grants: crowd},
-		&Grant{NS: "ns", ID: "web", TTL: 1000, Spec: Spec{Service: "web"}},
+		&Grant{NS: "ns", ID: "web", TTL: 1000, Spec: lease.Spec{Service: "web"}},
 		&Contend{Grant: Grant{NS: "ns", ID: "lock:holder", TTL: 1000}},
 		&Contend{Grant: Grant{NS: "ns", ID: "lock:waiter", TTL: 1000}},
 	}
@@ -27,7 +28,7 @@ func TestMassExpiryDelaysNeitherLocksNorOtherServices(t *testing.T) {
 	}
 	var order []string
 	for _, s := range c.r.Suspects(c.mono, 2*len(crowd)) {
-		_, id, _ := c.r.Holder(s.Epoch)
+		_, id, _ := c.r.Leases().Holder(s.Epoch)
 		order = append(order, id)
 	}
 	if len(order) != len(crowd)+3 {

@@ -7,14 +7,15 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // failingCommands returns the life of a lease that turns critical and fails, in a new state.
 func failingCommands() []Command {
 	return []Command{
 		&SetRules{Level: core.FailureRules},
-		&Grant{NS: "ns", ID: "a", TTL: 500, Spec: Spec{Pinged: true}},
-		&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(Draining), Check: &CheckResult{true, "disk full"}},
+		&Grant{NS: "ns", ID: "a", TTL: 500, Spec: lease.Spec{Pinged: true}},
+		&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(lease.Draining), Check: &lease.CheckResult{Critical: true, Output: "disk full"}},
 		&Leave{NS: "ns", ID: "a", Epoch: 1, Failed: true, Reason: "exit code 7"},
 	}
 }
@@ -25,7 +26,7 @@ func drawFailures(t *rapid.T, revision uint64) []Command {
 	ns, id, text := someNS.Draw(t, "ns"), someID.Draw(t, "id"), rapid.SampledFrom([]string{"", "down"}).Draw(t, "text")
 	return []Command{
 		&Grant{NS: ns, ID: id, TTL: 1000},
-		&Patch{NS: ns, ID: id, Epoch: revision + 1, State: new(Draining), Check: &CheckResult{true, text}},
+		&Patch{NS: ns, ID: id, Epoch: revision + 1, State: new(lease.Draining), Check: &lease.CheckResult{Critical: true, Output: text}},
 		&Leave{NS: ns, ID: id, Epoch: revision + 1, Failed: true, Reason: text},
 	}[:rapid.IntRange(2, 3).Draw(t, "steps")]
 }
@@ -35,7 +36,7 @@ func (b *bench) wantLogged(events []Event) {
 	b.t.Helper()
 	for _, want := range events {
 		got, err := b.r.events.at(b.r.events.indexAfter(want.Revision - 1)).record.decode(want.Revision)
-		for _, l := range []*Lease{want.Lease, want.Before} {
+		for _, l := range []*lease.Lease{want.Lease, want.Before} {
 			if l != nil {
 				l.Slot = 0
 			}
@@ -54,11 +55,11 @@ func TestFailureReachesChildrenAndSurvivesRestart(t *testing.T) {
 	b.reload()
 	b.wantLogged(events)
 	for _, id := range []string{"p", "c"} {
-		if c, _ := b.r.Certificate("ns", id); c.Cause != CauseLeft || !c.Died() || c.Reason != "exit code 7" {
+		if c, _ := b.r.Certificate("ns", id); c.Cause != lease.CauseLeft || !c.Died() || c.Reason != "exit code 7" {
 			t.Errorf("the end record of %s is %+v", id, c)
 		}
 	}
-	if again, ev := b.applyOne(&Leave{NS: "ns", ID: "p", Epoch: parent.Epoch}); ev != nil || again.Code != core.OK || *again.Certificate != *events[0].Certificate {
+	if again, ev := b.applyOne(&Leave{NS: "ns", ID: "p", Epoch: parent.Epoch}); ev != nil || again.Code != core.OK || *again.EndRecord != *events[0].EndRecord {
 		t.Errorf("a repeated leave gets %+v", again)
 	}
 }
@@ -77,7 +78,7 @@ func TestFailuresFlapAsSoonAsExpiries(t *testing.T) {
 
 func TestCheckLastsWhileTheLeaseDrains(t *testing.T) {
 	b := newPresenceBench(t)
-	epoch, critical := b.grant("a"), CheckResult{true, "disk full"}
+	epoch, critical := b.grant("a"), lease.CheckResult{Critical: true, Output: "disk full"}
 	d := b.saved()
 	reload := func() {
 		d.flush(b.r.State)
@@ -87,27 +88,27 @@ func TestCheckLastsWhileTheLeaseDrains(t *testing.T) {
 		}
 	}
 	for i, step := range []struct {
-		state  *LeaseState
-		check  *CheckResult
+		state  *lease.State
+		check  *lease.CheckResult
 		events string
-		want   CheckResult
+		want   lease.CheckResult
 	}{
-		{nil, &critical, "", CheckResult{}},
-		{new(Draining), &critical, "draining a", critical},
-		{new(Draining), nil, "", critical},
-		{nil, &CheckResult{Output: "fine"}, "updated a", CheckResult{}},
+		{nil, &critical, "", lease.CheckResult{}},
+		{new(lease.Draining), &critical, "draining a", critical},
+		{new(lease.Draining), nil, "", critical},
+		{nil, &lease.CheckResult{Output: "fine"}, "updated a", lease.CheckResult{}},
 		{nil, &critical, "updated a", critical},
-		{new(Alive), nil, "updated a", CheckResult{}},
-		{new(Draining), &critical, "draining a", critical},
+		{new(lease.Alive), nil, "updated a", lease.CheckResult{}},
+		{new(lease.Draining), &critical, "draining a", critical},
 	} {
 		events := b.wantEvents(step.events, &Patch{NS: "ns", ID: "a", Epoch: epoch, State: step.state, Check: step.check})
 		slot, _ := b.r.leases.FindEpoch(epoch)
-		if got := CheckResult(b.r.leases.At(slot).Ties().Check); got != step.want {
+		if got := b.r.leases.At(slot).Relations().Check; got != step.want {
 			t.Errorf("step %d: the ties have the check %+v", i, got)
 		}
 		reload()
 		b.wantLogged(events)
-		if l, _ := b.r.Lease("ns", "a"); l.Spec.Check != step.want {
+		if l, _ := b.r.Leases().Get("ns", "a"); l.Spec.Check != step.want {
 			t.Errorf("step %d: the check is %+v", i, l.Spec.Check)
 		}
 	}
@@ -122,19 +123,19 @@ func TestCheckLastsWhileTheLeaseDrains(t *testing.T) {
 func TestPingedIsStored(t *testing.T) {
 	b := newBench(t)
 	events := b.wantEvents("registered a, draining a, left a", failingCommands()...)
-	b.mustGrant(&Grant{NS: "ns", ID: "b", TTL: 500, Spec: Spec{Pinged: true}})
+	b.mustGrant(&Grant{NS: "ns", ID: "b", TTL: 500, Spec: lease.Spec{Pinged: true}})
 	b.reload()
 	b.wantLogged(events)
 	ended, _ := b.r.Certificate("ns", "a")
 	spec, _ := ended.Spec()
-	if l, _ := b.r.Lease("ns", "b"); !l.Spec.Pinged || !spec.Pinged {
+	if l, _ := b.r.Leases().Get("ns", "b"); !l.Spec.Pinged || !spec.Pinged {
 		t.Errorf("the lease has %+v, the end record %+v", l.Spec, spec)
 	}
 }
 
 func TestFailuresAndChecksNeedTheirRulesLevel(t *testing.T) {
 	b := newBenchAt(t, &SetRules{Level: core.FailureRules - 1})
-	critical := &Grant{NS: "ns", ID: "b", Draining: true, Spec: Spec{Check: CheckResult{Critical: true}}}
+	critical := &Grant{NS: "ns", ID: "b", Draining: true, Spec: lease.Spec{Check: lease.CheckResult{Critical: true}}}
 	for _, c := range append(failingCommands()[1:], critical, &Txn{Then: []Command{critical}}) {
 		if r, _ := b.applyOne(c); r.Code != core.RulesTooOld {
 			t.Errorf("%+v: code %d", c, r.Code)

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // auditOwnerLists checks that the lists of owners agree with their presence.
@@ -34,7 +35,7 @@ func declaring(id, value string) IncidentRecord {
 func TestDeclarationKeepsNoEndBelowItsLevel(t *testing.T) {
 	b := newEndsBench(t, core.FleetRules-1, 3)
 	b.entry(&WriteIncidents{Records: []IncidentRecord{declaring("x", "{}")}})
-	b.come("ns", "x", Spec{}, true)
+	b.come("ns", "x", lease.Spec{}, true)
 	if b.passTime(25 * time.Hour); b.keeps("ns", "x") {
 		t.Error("the end record is kept")
 	}
@@ -48,7 +49,7 @@ func TestDeclaredIDsKeepTheirNewestEnd(t *testing.T) {
 		declared, owed := map[string]bool{}, map[string]uint64{}
 		r.Repeat(map[string]func(*rapid.T){
 			"end": func(r *rapid.T) {
-				id, spec := someID.Draw(r, "id"), rapid.SampledFrom([]Spec{{Owner: "ann"}, {Service: "web"}, {Pinged: true}}).Draw(r, "spec")
+				id, spec := someID.Draw(r, "id"), rapid.SampledFrom([]lease.Spec{{Owner: "ann"}, {Service: "web"}, {Pinged: true}}).Draw(r, "spec")
 				if both(func(b *bench) { b.come("ns", id, spec, true) }); declared[id] {
 					owed[id] = b.r.Revision()
 				}
@@ -99,7 +100,7 @@ func TestDeclaredIDsKeepTheirNewestEnd(t *testing.T) {
 func TestEndRecordKnowsWhenItsLeaseBegan(t *testing.T) {
 	b := newEndsBench(t, core.FleetRules, 3)
 	parent := b.grant("agent")
-	l := b.mustGrant(&Grant{NS: "ns", ID: "web", Spec: Spec{Parent: Parent{ID: "agent", Epoch: parent}}})
+	l := b.mustGrant(&Grant{NS: "ns", ID: "web", Spec: lease.Spec{Parent: lease.Parent{ID: "agent", Epoch: parent}}})
 	b.beat(parent, 1)
 	b.entry(&Leave{NS: "ns", ID: "web", Epoch: l.Epoch})
 	b.reload()
@@ -148,9 +149,9 @@ func BenchmarkOwnersPage(t *testing.B) {
 			b := newEndsBench(t, core.FleetRules, 100)
 			for i := range n {
 				if id := fmt.Sprint("valve-", i); i%(n/100) == 0 {
-					b.come("ns", id, Spec{Owner: id}, true)
+					b.come("ns", id, lease.Spec{Owner: id}, true)
 				} else {
-					b.entry(&Grant{NS: "ns", ID: id, TTL: 1000, Spec: Spec{Owner: id}})
+					b.entry(&Grant{NS: "ns", ID: id, TTL: 1000, Spec: lease.Spec{Owner: id}})
 				}
 			}
 			for t.Loop() {

@@ -159,7 +159,7 @@ func (c *Census) copyLeases(s *State) (more bool) {
 	end := s.leases.Slots()
 	for to := min(c.nextSlot+leaseScanStep, end); c.nextSlot < to; c.nextSlot++ {
 		if l := s.leases.At(uint32(c.nextSlot)); l.Epoch != 0 && l.Revision <= c.Base {
-			traits := packedTraits(l.Packed.Details(), LeaseState(l.State), l.Port, l.HasTies())
+			traits := packedTraits(l.Packed.Details(), l.State, l.Port, l.HasRelations())
 			c.Leases = append(c.Leases, BaseLease{l.ID(), l.Epoch, l.Granted, c.serviceOf(s, l.Group), traits, l.Revision != l.Epoch})
 		}
 	}

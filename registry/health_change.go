@@ -1,13 +1,13 @@
 package registry
 
 import (
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Traits has the facts about a lease on which the health of its service depends.
 type Traits struct {
-	State     LeaseState // 0 for no lease
+	State     lease.State // 0 for no lease
 	Critical  bool
 	Pinged    bool
 	Owned     bool
@@ -15,15 +15,15 @@ type Traits struct {
 	Addressed bool // it has an address or a port
 }
 
-func traitsOf(state LeaseState, addressed bool, ties *leases.Ties) Traits {
+func traitsOf(state lease.State, addressed bool, ties *lease.Relations) Traits {
 	return Traits{state, ties.Check.Critical, ties.Pinged, ties.Owner != "", ties.Contends, addressed}
 }
 
 // packedTraits returns the traits of a lease with these details, which may be empty.
-func packedTraits(d leases.Details, state LeaseState, port uint16, hasTies bool) Traits {
-	var ties leases.Ties
+func packedTraits(d lease.Details, state lease.State, port uint16, hasTies bool) Traits {
+	var ties lease.Relations
 	if hasTies {
-		ties = d.Ties()
+		ties = d.Relations()
 	}
 	return traitsOf(state, port != 0 || d.HasAddress(), &ties)
 }
@@ -45,7 +45,7 @@ type Change struct {
 	Before, After Outline // zero if there is no such lease
 
 	// If Before ended:
-	Cause    Cause
+	Cause    lease.Cause
 	Died     bool
 	Renewed  bool   // it had sent a heartbeat
 	SilentMS uint64 // since its last renewal
@@ -111,11 +111,11 @@ func (e KeptEvent) Read(ch *Change) {
 		c.Text() // the judge
 		c.Uvarint()
 		ch.Cause, ch.SilentMS = kind.cause(), c.Uvarint()
-		ch.Died = (&Certificate{Cause: ch.Cause, Failed: presence&presenceFailed != 0}).Died()
+		ch.Died = (&lease.EndRecord{Cause: ch.Cause, Failed: presence&presenceFailed != 0}).Died()
 	}
 }
 
-// outlineSpec reads what appendSpec wrote.
+// outlineSpec reads what AppendSpec wrote.
 func outlineSpec(c *record.Cutter, b *Outline) {
 	b.Service = c.Text()
 	address, port := c.Text(), c.Uvarint()
@@ -125,16 +125,16 @@ func outlineSpec(c *record.Cutter, b *Outline) {
 	for n := 2 * c.Uvarint(); n > 0; n-- {
 		c.Text()
 	}
-	var ties leases.Ties
-	if port >= specTies {
-		ties = leases.CutTies(c)
+	var ties lease.Relations
+	if port >= lease.PortWithRelations {
+		ties = lease.CutRelations(c)
 	}
-	b.Traits = traitsOf(0, address != "" || port%specTies != 0, &ties)
+	b.Traits = traitsOf(0, address != "" || port%lease.PortWithRelations != 0, &ties)
 }
 
-// outlineLease reads what Event.appendLease wrote.
+// outlineLease reads what Event.AppendLease wrote.
 func outlineLease(c *record.Cutter, ch *Change, b *Outline) {
-	b.State, *c = LeaseState((*c)[0]&0xf), (*c)[1:]
+	b.State, *c = lease.State((*c)[0]&0xf), (*c)[1:]
 	c.Text()
 	b.Epoch, b.Revision = ch.Revision-c.Uvarint(), ch.Revision-c.Uvarint()
 	ch.Renewed = c.Uvarint() > 0
@@ -154,14 +154,14 @@ type KeptEnd struct {
 // Time returns the cluster time and the wall time of the end.
 func (e KeptEnd) Time() (clusterMS uint64, wall int64) { return e.record.ended, e.record.At }
 
-// Certificate returns the whole end record, which must not be changed.
-func (e KeptEnd) Certificate() *Certificate { return &e.record.Certificate }
+// EndRecord returns the whole end record, which must not be changed.
+func (e KeptEnd) EndRecord() *lease.EndRecord { return &e.record.EndRecord }
 
 // Read overwrites ch with the end. An end record lacks the state of the lease, for which it gives
 // Alive. One from below FleetRules also lacks the time of the grant, which it estimates from three
 // heartbeats per TTL.
 func (e KeptEnd) Read(ch *Change) {
-	c := &e.record.Certificate
+	c := &e.record.EndRecord
 	granted := c.At - int64(c.LastRenewalAgeMS)
 	if c.RenewedAt != 0 {
 		granted = c.RenewedAt
@@ -172,7 +172,7 @@ func (e KeptEnd) Read(ch *Change) {
 	}
 	*ch = Change{
 		Revision: c.Revision, NS: c.NS, ID: c.ID, At: c.At,
-		Before: Outline{packedTraits(c.details, Alive, c.port, c.details != ""), c.Service, c.Epoch, c.Epoch, granted},
+		Before: Outline{packedTraits(c.Details, lease.Alive, c.Port, c.Details != ""), c.Service, c.Epoch, c.Epoch, granted},
 		Cause:  c.Cause, Died: c.Died(), Renewed: c.LastSeq > 0, SilentMS: c.LastRenewalAgeMS,
 	}
 }

@@ -8,25 +8,26 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
-func outlineOf(l *Lease) Outline {
+func outlineOf(l *lease.Lease) Outline {
 	if l == nil {
 		return Outline{}
 	}
-	return Outline{traitsOf(l.State, l.Spec.Address != "" || l.Spec.Port != 0, new(l.Spec.ties())), l.Spec.Service, l.Epoch, l.Revision, l.GrantedAt}
+	return Outline{traitsOf(l.State, l.Spec.Address != "" || l.Spec.Port != 0, new(l.Spec.Relations())), l.Spec.Service, l.Epoch, l.Revision, l.GrantedAt}
 }
 
 // drawTiedCommand returns a command whose event has the parts that rules level 3 adds.
 func drawTiedCommand(rt *rapid.T, b *bench) Command {
 	id := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "id")
-	l, _ := b.r.Lease("tied", id)
-	parent, _ := b.r.Lease("tied", "a")
-	grant := func(s Spec) Command { return &Grant{NS: "tied", ID: id, TTL: 1000, Spec: s} }
+	l, _ := b.r.Leases().Get("tied", id)
+	parent, _ := b.r.Leases().Get("tied", "a")
+	grant := func(s lease.Spec) Command { return &Grant{NS: "tied", ID: id, TTL: 1000, Spec: s} }
 	return rapid.SampledFrom([]Command{
-		grant(Spec{Service: "web", Port: 80, Tags: []string{"x"}, Meta: []Pair{{"k", "v"}}, OnClose: OnClose{true, 300}}),
-		grant(Spec{Owner: "ann", Address: "host"}), grant(Spec{Pinged: true}), grant(Spec{Parent: Parent{ID: "a", Epoch: parent.Epoch}}),
-		&Patch{NS: "tied", ID: id, Epoch: l.Epoch, State: new(Draining), Check: &CheckResult{true, "refused"}},
+		grant(lease.Spec{Service: "web", Port: 80, Tags: []string{"x"}, Meta: []lease.Pair{{Key: "k", Value: "v"}}, OnClose: lease.OnClose{Leaves: true, GraceMS: 300}}),
+		grant(lease.Spec{Owner: "ann", Address: "host"}), grant(lease.Spec{Pinged: true}), grant(lease.Spec{Parent: lease.Parent{ID: "a", Epoch: parent.Epoch}}),
+		&Patch{NS: "tied", ID: id, Epoch: l.Epoch, State: new(lease.Draining), Check: &lease.CheckResult{Critical: true, Output: "refused"}},
 		&Leave{NS: "tied", ID: id, Epoch: l.Epoch, Failed: true, Reason: "exit code 7"},
 	}).Draw(rt, "tied")
 }
@@ -56,7 +57,7 @@ func TestCensusAgreesWithTheDecodedRecords(t *testing.T) {
 			want := Change{Revision: ev.Revision, NS: ev.NS, ID: ev.ID, At: ev.At, Before: outlineOf(ev.Before), After: outlineOf(ev.Lease)}
 			last := cmp.Or(ev.Before, ev.Lease)
 			want.Renewed = last.Seq > 0
-			if end := ev.Certificate; end != nil {
+			if end := ev.EndRecord; end != nil {
 				want.Cause, want.Died, want.SilentMS = end.Cause, end.Died(), end.LastRenewalAgeMS
 			}
 			_, wall := kept.Time()
@@ -67,14 +68,14 @@ func TestCensusAgreesWithTheDecodedRecords(t *testing.T) {
 				live[got.After.Epoch] = got.After.Traits
 			}
 		}
-		if len(live) != b.r.Len() {
-			rt.Fatalf("%d leases, want %d", len(live), b.r.Len())
+		if len(live) != b.r.Leases().Len() {
+			rt.Fatalf("%d leases, want %d", len(live), b.r.Leases().Len())
 		}
 		for _, kept := range slices.Concat(c.Ends[:]...) {
-			end, _ := b.r.CertificateOf(kept.Epoch)
+			end, _ := b.r.EndRecordOf(kept.Epoch)
 			spec, _ := end.Spec()
 			_, wall := kept.Time()
-			if kept.Read(&got); got.Revision > c.Base || got.Died != end.Died() || wall != end.At || got.Before.Traits != outlineOf(&Lease{State: Alive, Spec: spec}).Traits {
+			if kept.Read(&got); got.Revision > c.Base || got.Died != end.Died() || wall != end.At || got.Before.Traits != outlineOf(&lease.Lease{State: lease.Alive, Spec: spec}).Traits {
 				rt.Fatalf("got %+v for %+v", got, end)
 			}
 		}

@@ -11,10 +11,9 @@ import (
 
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/hold"
-	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/locks"
 	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Constants of package mail. They are part of the rules, so the tests pin their values.
@@ -108,7 +107,7 @@ func (b *bench) check() {
 
 // audit checks the invariants of a state.
 func audit(s *State) error {
-	sum, err := leases.Audit(&s.leases)
+	sum, err := lease.Audit(&s.leases)
 	if err != nil {
 		return err
 	}
@@ -118,9 +117,6 @@ func audit(s *State) error {
 	}
 	if sum += ofLocks + s.recount(); sum != s.core.Sum {
 		return fmt.Errorf("digest sum is %x, a recount gives %x", s.core.Sum, sum)
-	}
-	if held := s.leases.CountHeld(); held != s.Held() {
-		return fmt.Errorf("%d held, %d in groups", s.Held(), held)
 	}
 	if err := auditEvents(&s.events); err != nil {
 		return err
@@ -170,15 +166,15 @@ func auditEvents(g *eventLog) error {
 }
 
 // holdsOf returns the holds by scope.
-func holdsOf(s *State) map[serviceName]*hold.Hold {
-	byScope := make(map[serviceName]*hold.Hold)
-	for _, h := range s.holds.All() {
+func holdsOf(s *State) map[serviceName]*lease.Hold {
+	byScope := make(map[serviceName]*lease.Hold)
+	for _, h := range lease.AllHolds(&s.leases) {
 		byScope[serviceName{h.NS, h.Service}] = h
 	}
 	return byScope
 }
 
-var consulMarker = Pair(leases.ConsulMarker)
+var consulMarker = lease.ConsulMarker
 
 // recount computes the digest's sum from the whole state, except for the leases and locks.
 func (s *State) recount() (sum uint64) {
@@ -188,7 +184,6 @@ func (s *State) recount() (sum uint64) {
 		}
 	}
 	sum += s.owners.Digest()
-	sum += s.holds.Digest()
 	for i := range s.events.count {
 		e := s.events.at(i)
 		sum += digestEvent(e.revision, e.record)
@@ -208,8 +203,8 @@ var (
 	someSpec    = rapid.Custom(drawSpec)
 )
 
-func drawSpec(t *rapid.T) Spec {
-	return Spec{
+func drawSpec(t *rapid.T) lease.Spec {
+	return lease.Spec{
 		Service: someService.Draw(t, "service"),
 		Address: rapid.SampledFrom([]string{"", "10.0.0.1"}).Draw(t, "address"),
 		Port:    rapid.Uint16Max(3).Draw(t, "port"),
@@ -218,11 +213,11 @@ func drawSpec(t *rapid.T) Spec {
 	}
 }
 
-func drawMeta(t *rapid.T) []Pair {
-	var meta []Pair
+func drawMeta(t *rapid.T) []lease.Pair {
+	var meta []lease.Pair
 	for _, k := range []string{"rack", hostname.MetaKey, "zone"} {
 		if v := rapid.SampledFrom([]string{"", "1", "2"}).Draw(t, k); v != "" {
-			meta = append(meta, Pair{k, v})
+			meta = append(meta, lease.Pair{Key: k, Value: v})
 		}
 	}
 	return meta
@@ -304,7 +299,7 @@ func drawPatch(t *rapid.T, ns, id string, revision uint64) Command {
 	c := &Patch{NS: ns, ID: id, Epoch: drawEpoch(t, revision)}
 	spec := someSpec.Draw(t, "spec")
 	if rapid.Bool().Draw(t, "names state") {
-		c.State = new(rapid.SampledFrom([]LeaseState{Alive, Draining}).Draw(t, "state"))
+		c.State = new(rapid.SampledFrom([]lease.State{lease.Alive, lease.Draining}).Draw(t, "state"))
 	}
 	if rapid.Bool().Draw(t, "names address") {
 		c.Address = &spec.Address

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // hiddenPrefix begins the namespace in which the Consul API keeps the records of the namespace
@@ -16,7 +17,7 @@ const AnchoredService = "anchored"
 
 // parentNamespace returns the namespace in which a lease of ns has its parent. A record belongs
 // to the lease of an agent, which clients see, or else to a hidden one that outlives it.
-func (s *State) parentNamespace(ns string, p *Parent) string {
+func (s *State) parentNamespace(ns string, p *lease.Parent) string {
 	if isHidden(ns) && s.core.Rules >= core.AnchorRules {
 		if slot, alive := s.leases.FindID(ns, p.ID); alive && s.leases.At(slot).Epoch == p.Epoch {
 			return ns

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestAHiddenChildFollowsItsParentInTheServedNamespace(t *testing.T) {
@@ -23,7 +24,7 @@ func TestAHiddenChildFollowsItsParentInTheServedNamespace(t *testing.T) {
 		t.Errorf("the namespace shows the children %+v", page.Leases)
 	}
 	b.wantEvents("held p, held c, held c", &Hold{Term: 1, NS: "ns", Reason: "why", MaxMS: 1 << 20, Burials: []Burial{{Epoch: parent.Epoch}}})
-	if l, _ := b.r.Lease("consul:ns", "c"); l.HeldReason != "why" {
+	if l, _ := b.r.Leases().Get("consul:ns", "c"); l.HeldReason != "why" {
 		t.Errorf("the hidden child: %+v", l)
 	}
 	b.restart(b.saved(), Restoration{Revision: b.r.Revision() + 1, ClusterID: "c"})
@@ -51,7 +52,7 @@ func TestReplicasAgreeOnACascadeOfHiddenChildrenAcrossLoads(t *testing.T) {
 		}
 	}
 	apply(deviceOf("", "p"))
-	parent, _ := steady.r.Lease("ns", "p")
+	parent, _ := steady.r.Leases().Get("ns", "p")
 	txn := new(Txn)
 	for i := range cascadeStep + 2 {
 		c := childOf(&parent, fmt.Sprint("c", i), "")
@@ -60,12 +61,12 @@ func TestReplicasAgreeOnACascadeOfHiddenChildrenAcrossLoads(t *testing.T) {
 	}
 	apply(txn)
 	apply(&Hold{Term: 1, NS: "ns", Reason: "why", MaxMS: 1 << 20, Burials: []Burial{{Epoch: parent.Epoch}}})
-	if held := loaded.r.List(Query{NS: hiddenPrefix + "ns", States: []LeaseState{Held}, Limit: 2 * cascadeStep}).Leases; len(held) != len(txn.Then) {
+	if held := loaded.r.List(Query{NS: hiddenPrefix + "ns", States: []lease.State{lease.Held}, Limit: 2 * cascadeStep}).Leases; len(held) != len(txn.Then) {
 		t.Errorf("%d of %d children are held", len(held), len(txn.Then))
 	}
 	apply(&Leave{NS: "ns", ID: "p", Epoch: parent.Epoch})
-	if end, _ := loaded.r.Certificate(hiddenPrefix+"ns", "c0"); loaded.r.Len() != 0 || !end.WithParent {
-		t.Errorf("%d leases are left, and a child has the end record %+v", loaded.r.Len(), end)
+	if end, _ := loaded.r.Certificate(hiddenPrefix+"ns", "c0"); loaded.r.Leases().Len() != 0 || !end.WithParent {
+		t.Errorf("%d leases are left, and a child has the end record %+v", loaded.r.Leases().Len(), end)
 	}
 }
 

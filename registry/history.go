@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // event returns a kept event.
@@ -125,8 +125,8 @@ type PageAt struct {
 func NewPageAt(q Query, revision uint64) *PageAt {
 	q.Flapping = nil
 	sv := NewSieve(Interest{NS: q.NS, Service: q.Service, Prefix: q.Prefix, Tags: q.Tags})
-	sv.requireIfSet(leases.ByOwner, q.Owner)
-	sv.requireIfSet(leases.ByParent, q.Parent)
+	sv.requireIfSet(lease.ByOwner, q.Owner)
+	sv.requireIfSet(lease.ByParent, q.Parent)
 	return &PageAt{query: q, sieve: sv, revision: revision, read: revision}
 }
 
@@ -135,7 +135,7 @@ func NewPageAt(q Query, revision uint64) *PageAt {
 func (s *State) StepAt(at *PageAt) (page Page, done, kept bool) {
 	p := new(past)
 	p.addLease = p.addCopy
-	p.addFormer = func(l *Lease) { p.page.Leases = append(p.page.Leases, *l) }
+	p.addFormer = func(l *lease.Lease) { p.page.Leases = append(p.page.Leases, *l) }
 	return s.stepAt(at, p)
 }
 
@@ -149,15 +149,14 @@ func (r *Replica) StepRowsAt(at *PageAt, mono time.Duration, rows []Row) (_ []Ro
 		r.fillRow(row, slot)
 		row.RemainingMS, row.Flapping = r.deadlines.remainingFrom(slot, now), r.Flapping(row.NS, row.ID(), cluster)
 	}
-	p.addFormer = func(l *Lease) {
+	p.addFormer = func(l *lease.Lease) {
 		if slot, lives := r.leases.FindEpoch(l.Epoch); lives {
 			p.addLease(slot)
 		} else {
 			rows = append(rows, Row{NS: l.NS, Epoch: l.Epoch, GrantedAt: l.GrantedAt, RenewedAt: l.GrantedAt})
 		}
 		row := &rows[len(rows)-1]
-		content := l.Spec.content()
-		row.said, row.Service, row.Port = leases.Pack(l.ID, leases.Origin{}, &content), l.Spec.Service, l.Spec.Port
+		row.said, row.Service, row.Port = lease.Pack(l.ID, lease.Origin{}, &l.Spec), l.Spec.Service, l.Spec.Port
 		row.State, row.Resumes, row.HeldReason, row.TTL, row.Revision = l.State, l.Resumes, l.HeldReason, l.TTL, l.Revision
 	}
 	page, done, kept = r.stepAt(at, p)
@@ -199,7 +198,7 @@ type past struct {
 	former  []former // leases that changed since and are not listed yet
 	horizon string   // see PageAt
 
-	addFormer func(*Lease) // puts a lease on the page as it was before it changed
+	addFormer func(*lease.Lease) // puts a lease on the page as it was before it changed
 }
 
 // former is an id that has events after the revision, with the revision of the first one.
@@ -293,9 +292,9 @@ func (p *past) listOtherFormer() {
 }
 
 // matches tells whether a lease fulfils the conditions of the query, except those for ids.
-func (q *Query) matches(l *Lease) bool {
+func (q *Query) matches(l *lease.Lease) bool {
 	hasTag := func(tag string) bool { return slices.Contains(l.Spec.Tags, tag) }
-	hasPair := func(pair Pair) bool { return slices.Contains(l.Spec.Meta, pair) }
+	hasPair := func(pair lease.Pair) bool { return slices.Contains(l.Spec.Meta, pair) }
 	return (q.Service == "" || l.Spec.Service == q.Service) && (!q.Personal || l.IsPersonal()) &&
 		(q.Owner == "" || l.Spec.Owner == q.Owner) && (q.Parent == "" || l.Spec.Parent.ID == q.Parent) &&
 		(len(q.States) == 0 || slices.Contains(q.States, l.State)) &&

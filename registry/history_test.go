@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // modelHistory has all events of a model, and the number of those that are forgotten.
@@ -62,7 +63,7 @@ func (h *modelHistory) check(t *rapid.T, ev *Event) {
 }
 
 // at returns the leases that were live at the end of a revision.
-func (h *modelHistory) at(revision uint64) map[core.Identity]Lease {
+func (h *modelHistory) at(revision uint64) map[core.Identity]lease.Lease {
 	if past := h.model.past; revision < uint64(len(past)) {
 		return past[revision]
 	}
@@ -158,7 +159,7 @@ func (h *modelHistory) compareList(t *rapid.T, s *State) {
 func show(events []Event) (all string) {
 	for i := range events {
 		ev := &events[i]
-		all += fmt.Sprintf("\n%+v\n  lease %+v\n  before %+v\n  certificate %+v", *ev, ev.Lease, ev.Before, ev.Certificate)
+		all += fmt.Sprintf("\n%+v\n  lease %+v\n  before %+v\n  certificate %+v", *ev, ev.Lease, ev.Before, ev.EndRecord)
 	}
 	return all
 }
@@ -174,13 +175,13 @@ func unslotted(ev Event) Event {
 	return ev
 }
 
-func slotless(l Lease) Lease {
+func slotless(l lease.Lease) lease.Lease {
 	l.Slot = 0
 	return l
 }
 
 // timeless returns a lease without the fields that renewals change.
-func timeless(l Lease) Lease {
+func timeless(l lease.Lease) lease.Lease {
 	l.Seq, l.Renewals, l.Missed, l.RenewedAt, l.Slot = 0, 0, 0, 0, 0
 	return l
 }
@@ -192,7 +193,7 @@ func TestPagesOfThePastAreComplete(t *testing.T) {
 	b := newBench(t)
 	id := func(i int) string { return fmt.Sprintf("%06d", i*7919%n) } // in no order
 	for i := range n {
-		b.entry(&Grant{NS: "ns", ID: id(i), TTL: 1000, Spec: Spec{Service: "web"}})
+		b.entry(&Grant{NS: "ns", ID: id(i), TTL: 1000, Spec: lease.Spec{Service: "web"}})
 	}
 	as := b.r.Revision()
 	for i := 0; i < n; i++ {
@@ -200,10 +201,10 @@ func TestPagesOfThePastAreComplete(t *testing.T) {
 		case 0:
 			b.entry(&Evict{NS: "ns", ID: id(i)})
 		case 1:
-			b.entry(&Grant{NS: "ns", ID: id(i), TTL: 1000, Spec: Spec{Service: "db"}})
+			b.entry(&Grant{NS: "ns", ID: id(i), TTL: 1000, Spec: lease.Spec{Service: "db"}})
 		}
 		if i%5 == 0 {
-			b.entry(&Grant{NS: "ns", ID: id(i) + "x", TTL: 1000, Spec: Spec{Service: "web"}})
+			b.entry(&Grant{NS: "ns", ID: id(i) + "x", TTL: 1000, Spec: lease.Spec{Service: "web"}})
 		}
 	}
 	for _, q := range []Query{{NS: "ns", Limit: 1000}, {NS: "ns", Service: "web", Limit: 5000}, {NS: "ns", Prefix: "0012", Limit: 7}} {

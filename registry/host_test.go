@@ -7,36 +7,37 @@ import (
 
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestReplacedMetaKeepsTheHost(t *testing.T) {
-	host, otherHost := Pair{hostname.MetaKey, "db1"}, Pair{hostname.MetaKey, "db2"}
-	rack, zone := Pair{"rack", "1"}, Pair{"zone", "a"}
-	removal := &MetaMerge{Remove: []string{hostname.MetaKey}}
+	host, otherHost := lease.Pair{Key: hostname.MetaKey, Value: "db1"}, lease.Pair{Key: hostname.MetaKey, Value: "db2"}
+	rack, zone := lease.Pair{Key: "rack", Value: "1"}, lease.Pair{Key: "zone", Value: "a"}
+	removal := &lease.MetaMerge{Remove: []string{hostname.MetaKey}}
 
-	var full []Pair
-	for i := range MaxMetaPairs {
-		full = append(full, Pair{fmt.Sprintf("k%02d", i), "v"})
+	var full []lease.Pair
+	for i := range lease.MaxMetaPairs {
+		full = append(full, lease.Pair{Key: fmt.Sprintf("k%02d", i), Value: "v"})
 	}
 
 	for _, tc := range []struct {
 		name  string
 		level uint32
 		patch Patch
-		want  []Pair
+		want  []lease.Pair
 	}{
-		{"replaced", core.KeptHostRules, Patch{Meta: &[]Pair{rack, zone}}, []Pair{rack, host, zone}},
-		{"emptied", core.KeptHostRules, Patch{Meta: &[]Pair{}}, []Pair{host}},
-		{"named", core.KeptHostRules, Patch{Meta: &[]Pair{otherHost}}, []Pair{otherHost}},
-		{"removed", core.KeptHostRules, Patch{Merge: removal}, []Pair{zone}},
-		{"replaced and removed", core.KeptHostRules, Patch{Meta: &[]Pair{rack}, Merge: removal}, []Pair{rack}},
-		{"last free place", core.KeptHostRules, Patch{Meta: new(full[1:])}, slices.Concat(full[1:], []Pair{host})},
+		{"replaced", core.KeptHostRules, Patch{Meta: &[]lease.Pair{rack, zone}}, []lease.Pair{rack, host, zone}},
+		{"emptied", core.KeptHostRules, Patch{Meta: &[]lease.Pair{}}, []lease.Pair{host}},
+		{"named", core.KeptHostRules, Patch{Meta: &[]lease.Pair{otherHost}}, []lease.Pair{otherHost}},
+		{"removed", core.KeptHostRules, Patch{Merge: removal}, []lease.Pair{zone}},
+		{"replaced and removed", core.KeptHostRules, Patch{Meta: &[]lease.Pair{rack}, Merge: removal}, []lease.Pair{rack}},
+		{"last free place", core.KeptHostRules, Patch{Meta: new(full[1:])}, slices.Concat(full[1:], []lease.Pair{host})},
 		{"full", core.KeptHostRules, Patch{Meta: &full}, full},
-		{"earlier level", core.KeptHostRules - 1, Patch{Meta: &[]Pair{rack}}, []Pair{rack}},
+		{"earlier level", core.KeptHostRules - 1, Patch{Meta: &[]lease.Pair{rack}}, []lease.Pair{rack}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			b := newBenchAt(t, &SetRules{Level: tc.level})
-			l := b.entry(&Grant{NS: "ns", ID: "w", TTL: 5000, Spec: Spec{Meta: []Pair{host, zone}}}).Results[0].Lease
+			l := b.entry(&Grant{NS: "ns", ID: "w", TTL: 5000, Spec: lease.Spec{Meta: []lease.Pair{host, zone}}}).Results[0].Lease
 
 			tc.patch.NS, tc.patch.ID, tc.patch.Epoch = l.NS, l.ID, l.Epoch
 			got := b.entry(&tc.patch).Results[0].Lease.Spec.Meta
@@ -49,9 +50,9 @@ func TestReplacedMetaKeepsTheHost(t *testing.T) {
 }
 
 func TestKeepingTheHostIsNoChange(t *testing.T) {
-	meta := []Pair{{hostname.MetaKey, "db1"}, {"zone", "a"}}
+	meta := []lease.Pair{{Key: hostname.MetaKey, Value: "db1"}, {Key: "zone", Value: "a"}}
 	b := newBenchAt(t, &SetRules{Level: core.KeptHostRules})
-	l := b.entry(&Grant{NS: "ns", ID: "w", TTL: 5000, Spec: Spec{Meta: meta}}).Results[0].Lease
+	l := b.entry(&Grant{NS: "ns", ID: "w", TTL: 5000, Spec: lease.Spec{Meta: meta}}).Results[0].Lease
 
 	b.entry(&Patch{NS: l.NS, ID: l.ID, Epoch: l.Epoch, Meta: new(meta[1:])})
 

@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -44,8 +45,7 @@ func (s *State) Flush(put func(kind record.Kind, key, value []byte)) {
 	s.leases.Flush(out.Writer, s.locks.AppendLimit)
 	out.putHistory(math.MaxInt)
 	s.events.stored = s.core.Revision
-	s.leases.FlushGroups(out.Writer)
-	s.holds.Flush(out.Writer)
+	s.leases.FlushNamed(out.Writer)
 	for _, t := range s.topics {
 		t.Flush(out.Writer)
 	}
@@ -57,7 +57,7 @@ func (s *State) Flush(put func(kind record.Kind, key, value []byte)) {
 
 // FlushSize returns about how many bytes Flush would pass now.
 func (s *State) FlushSize() int {
-	size := s.image.bytes + s.leases.FlushSize() + s.holds.FlushSize() + s.locks.FlushSize() + s.owners.FlushSize()
+	size := s.image.bytes + s.leases.FlushSize() + s.locks.FlushSize() + s.owners.FlushSize()
 	for _, t := range s.topics {
 		size += t.FlushSize()
 	}
@@ -165,7 +165,7 @@ const (
 
 func appendCertificateRecord(dst []byte, c *certificate) []byte {
 	dst = record.AppendString(append(dst, record.Version), c.key)
-	dst = appendCertificate(binary.AppendUvarint(dst, c.ended), &c.Certificate)
+	dst = lease.AppendEndRecord(binary.AppendUvarint(dst, c.ended), &c.EndRecord)
 	if flags := record.Bit(c.drained, endDrained) | record.Bit(c.pinned, endPinned) | record.Bit(c.granted != 0, endGranted); flags != 0 {
 		dst = append(dst, flags)
 	}
@@ -176,7 +176,7 @@ func appendCertificateRecord(dst []byte, c *certificate) []byte {
 }
 
 func (r *reader) certificateRecord() *certificate {
-	c := &certificate{key: r.Text(), ended: r.Uvarint(), Certificate: r.certificate(), stored: true}
+	c := &certificate{key: r.Text(), ended: r.Uvarint(), EndRecord: lease.ReadEndRecord(&r.Reader), stored: true}
 	if r.Len() > 0 {
 		flags := r.Flags(endDrained | endPinned | endGranted)
 		c.drained, c.pinned = flags&endDrained != 0, flags&endPinned != 0

@@ -34,7 +34,7 @@ func (f *flushing) putHistory(bytes int) (more bool) {
 }
 
 func (c *certificate) flushSize() int {
-	return len(c.NS) + len(c.ID) + len(c.Service) + len(c.key) + len(c.details) + len(c.Reason) + record.Overhead
+	return len(c.NS) + len(c.ID) + len(c.Service) + len(c.key) + len(c.Details) + len(c.Reason) + record.Overhead
 }
 
 // countHistory adds the bytes of a record, or subtracts those of one that was forgotten before it was

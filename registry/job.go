@@ -57,7 +57,7 @@ func (*WriteJob) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *WriteJob) apply(s *State) Result {
-	if c.IfEpoch != nil && *c.IfEpoch != s.EpochOf(c.Ping.NS, c.Ping.ID) {
+	if c.IfEpoch != nil && *c.IfEpoch != s.leases.EpochOf(c.Ping.NS, c.Ping.ID) {
 		return s.unchangedResult(core.Superseded)
 	}
 	r := s.unchangedResult(c.Write.check(s))
@@ -71,12 +71,4 @@ func (c *WriteJob) apply(s *State) Result {
 		c.Write.put(s)
 	}
 	return r
-}
-
-// EpochOf returns the epoch of an id's live lease, or 0.
-func (s *State) EpochOf(ns, id string) uint64 {
-	if slot, alive := s.leases.FindID(ns, id); alive {
-		return s.leases.At(slot).Epoch
-	}
-	return 0
 }

@@ -2,17 +2,16 @@ package registry
 
 import (
 	"encoding/binary"
-	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Grant creates a lease for an id, or takes over the live lease that the id has.
 type Grant struct {
 	NS, ID string
-	Spec   Spec
+	Spec   lease.Spec
 	TTL    uint32 // milliseconds; 0 for a child that needs no heartbeats
 	// IfAbsent refuses to take over a live id (If-None-Match: *).
 	IfAbsent bool
@@ -41,7 +40,7 @@ const (
 )
 
 func (c *Grant) rules() uint32 {
-	if c.Spec.Person.Stamp != (ProfileStamp{}) {
+	if c.Spec.Person.Stamp != (lease.ProfileStamp{}) {
 		return core.ProfileRules
 	}
 	if c.Written != nil {
@@ -50,10 +49,10 @@ func (c *Grant) rules() uint32 {
 	if c.Continues != 0 {
 		return core.DrainRules
 	}
-	if c.Choice != nil || c.Spec.Person != (Person{}) {
+	if c.Choice != nil || c.Spec.Person != (lease.Person{}) {
 		return core.PeopleRules
 	}
-	if c.Spec.hasTies() || c.OwnerLimit > 0 {
+	if c.Spec.HasRelations() || c.OwnerLimit > 0 {
 		return core.PresenceRules
 	}
 	return 0
@@ -61,7 +60,7 @@ func (c *Grant) rules() uint32 {
 
 func (*Grant) effect() effect { return growsState }
 func (c *Grant) size() int {
-	return namedSize(c.NS, c.ID) + len(c.Key) + specSize(&c.Spec) + choiceSize + binary.MaxVarintLen64 + len(c.Written.append(nil))
+	return namedSize(c.NS, c.ID) + len(c.Key) + lease.SpecSize(&c.Spec) + choiceSize + binary.MaxVarintLen64 + len(c.Written.append(nil))
 }
 
 func (c *Grant) encode(dst []byte) []byte {
@@ -70,7 +69,7 @@ func (c *Grant) encode(dst []byte) []byte {
 		kind = kindGrantDraining
 	}
 	dst = record.AppendString(record.AppendString(kind.append(dst), c.NS), c.ID)
-	dst = appendSpec(dst, &c.Spec)
+	dst = lease.AppendSpec(dst, &c.Spec)
 	dst = binary.AppendUvarint(dst, uint64(c.TTL))
 	dst = record.AppendString(append(dst, record.Bit(c.IfAbsent, grantIfAbsent)|record.Bit(c.OwnerLimit > 0, grantOwnerLimit)|
 		record.Bit(c.Choice != nil, grantChoice)|record.Bit(c.Continues != 0, grantContinues)|record.Bit(c.Written != nil, grantWritten)), c.Key)
@@ -89,7 +88,7 @@ func (c *Grant) encode(dst []byte) []byte {
 func (*Grant) decode(r *reader, kind commandKind) Command { return new(r.grant(kind)) }
 
 func (r *reader) grant(kind commandKind) Grant {
-	c := Grant{NS: r.Text(), ID: r.Text(), Spec: r.spec(), TTL: r.Uvarint32(), Draining: kind == kindGrantDraining}
+	c := Grant{NS: r.Text(), ID: r.Text(), Spec: lease.ReadSpec(&r.Reader), TTL: r.Uvarint32(), Draining: kind == kindGrantDraining}
 	bits := r.Flags(grantIfAbsent | grantOwnerLimit | grantChoice | grantContinues | grantWritten)
 	c.IfAbsent, c.Key = bits&grantIfAbsent != 0, r.Text()
 	if bits&grantOwnerLimit != 0 {
@@ -129,9 +128,9 @@ func (s *State) grantLease(c *Grant, checkQuota bool) Result {
 	if alive && c.IfAbsent {
 		return s.presentLease(core.Taken, old)
 	}
-	if c.Spec.hasTies() {
+	if c.Spec.HasRelations() {
 		var refusal core.Code
-		if c, refusal = s.resolveTies(*c); refusal != core.OK {
+		if c, refusal = s.resolveRelations(*c); refusal != core.OK {
 			return s.unchangedResult(refusal)
 		}
 	}
@@ -151,7 +150,7 @@ func (s *State) grantLease(c *Grant, checkQuota bool) Result {
 func (s *State) takeOver(c *Grant, old uint32) Result {
 	s.timer.noteTakeover(old, c.Continues)
 	s.core.NextRevision()
-	before, ended := s.endLease(old, ending{cause: CauseReplaced, keepsMail: s.leases.At(old).Ties().Owner == c.Spec.Owner})
+	before, ended := s.endLease(old, ending{cause: lease.CauseReplaced, keepsMail: s.leases.At(old).Relations().Owner == c.Spec.Owner})
 	l := s.addLease(c, s.core.Revision, ended.Epoch)
 	s.emitEvent(EventReplaced, before, l, ended)
 	return s.completeGrant(Result{Lease: l, ReplacedEpoch: ended.Epoch})
@@ -164,7 +163,7 @@ func (s *State) completeGrant(r Result) Result {
 		r.RemainingMS = s.timer.remaining(r.Lease.Slot)
 	}
 	l := s.leases.At(r.Lease.Slot)
-	s.mail.Welcome(l.Box, r.Lease.NS, r.Lease.ID, r.Lease.Spec.deviceOwner())
+	s.mail.Welcome(l.Box, r.Lease.NS, r.Lease.ID, r.Lease.Spec.DeviceOwner())
 	r.Pending = int(s.mail.Pending(l.Box))
 	return r
 }
@@ -189,7 +188,7 @@ func (s *State) repeatedGrant(c *Grant, slot uint32, alive bool) (Result, bool) 
 // presentLease returns the result of a command that did not change the live lease in slot.
 func (s *State) presentLease(code core.Code, slot uint32) Result {
 	r := s.unchangedResult(code)
-	r.Lease = new(s.leaseCopy(slot))
+	r.Lease = new(s.leases.Copy(slot))
 	r.RemainingMS = s.timer.remaining(slot)
 	r.Pending = int(s.mail.Pending(s.leases.At(slot).Box))
 	return r
@@ -197,41 +196,41 @@ func (s *State) presentLease(code core.Code, slot uint32) Result {
 
 // addLease adds a new lease to every table. replaced is the epoch that it
 // took over, or 0.
-func (s *State) addLease(c *Grant, epoch, replaced uint64) *Lease {
-	state := leases.Alive
+func (s *State) addLease(c *Grant, epoch, replaced uint64) *lease.Lease {
+	state := lease.Alive
 	if c.Draining && s.core.Rules >= core.TxnRules {
-		state = leases.Draining
+		state = lease.Draining
 	}
-	if c.Spec.Owner != "" { // so c is the copy from resolveTies
+	if c.Spec.Owner != "" { // so c is the copy from resolveRelations
 		c.Spec.Person.Status = s.statusOfNew(c)
 		memberships{s}.grant(c, epoch)
 	}
-	content := c.Spec.content()
+	spec := c.Spec
 	if s.inheritsDrain(c) {
-		state, content.Ties.Check = leases.Draining, leases.Check{}
+		state, spec.Check = lease.Draining, lease.CheckResult{}
 	}
-	slot := s.leases.Add(&leases.Grant{
-		NS: c.NS, Service: c.Spec.Service, ID: c.ID, Origin: leases.Origin{Key: c.Key, Replaced: replaced}, Content: content,
+	slot := s.leases.Add(&lease.Grant{
+		NS: c.NS, ID: c.ID, Origin: lease.Origin{Key: c.Key, Replaced: replaced}, Spec: spec,
 		Epoch: epoch, TTL: c.TTL, State: state, Born: s.entry.moment, Box: s.mail.LinkFor(c.NS, c.ID),
 	})
-	s.indexTies(s.leases.At(slot))
+	s.indexOwner(s.leases.At(slot))
 	s.timer.startLease(slot, c.TTL)
-	return new(s.leaseCopy(slot))
+	return new(s.leases.Copy(slot))
 }
 
 // Patch changes those fields of a live lease that are not nil.
 type Patch struct {
 	NS, ID  string
 	Epoch   uint64
-	State   *LeaseState // Alive or Draining
+	State   *lease.State // Alive or Draining
 	Address *string
 	Port    *uint16
 	Tags    *[]string
-	Meta    *[]Pair    // see keepHost
-	Merge   *MetaMerge // applied after Meta; it needs PresenceRules
+	Meta    *[]lease.Pair    // see keepHost
+	Merge   *lease.MetaMerge // applied after Meta; it needs PresenceRules
 	// Check sets Spec.Check, or clears it if it is not critical. It needs PresenceRules. A lease
 	// that stops draining loses its check in any case. See resolveDrain for how it acts with State.
-	Check  *CheckResult
+	Check  *lease.CheckResult
 	Person *PersonPatch // it needs PeopleRules
 }
 
@@ -249,7 +248,7 @@ const (
 )
 
 func (c *Patch) rules() uint32 {
-	if c.Person != nil && c.Person.Stamp != (ProfileStamp{}) {
+	if c.Person != nil && c.Person.Stamp != (lease.ProfileStamp{}) {
 		return core.ProfileRules
 	}
 	if c.Person != nil && c.Person.Written != nil {
@@ -272,13 +271,13 @@ func (c *Patch) size() int {
 		n += len(*c.Address)
 	}
 	if c.Tags != nil {
-		n += stringsSize(*c.Tags)
+		n += record.StringsSize(*c.Tags)
 	}
 	if c.Meta != nil {
-		n += pairsSize(*c.Meta)
+		n += lease.PairsSize(*c.Meta)
 	}
 	if c.Merge != nil {
-		n += pairsSize(c.Merge.Set) + stringsSize(c.Merge.Remove)
+		n += lease.PairsSize(c.Merge.Set) + record.StringsSize(c.Merge.Remove)
 	}
 	if c.Check != nil {
 		n += len(c.Check.Output)
@@ -308,10 +307,10 @@ func (c *Patch) encode(dst []byte) []byte {
 		dst = record.AppendStrings(dst, *c.Tags)
 	}
 	if c.Meta != nil {
-		dst = appendPairs(dst, *c.Meta)
+		dst = lease.AppendPairs(dst, *c.Meta)
 	}
 	if c.Merge != nil {
-		dst = record.AppendStrings(appendPairs(dst, c.Merge.Set), c.Merge.Remove)
+		dst = record.AppendStrings(lease.AppendPairs(dst, c.Merge.Set), c.Merge.Remove)
 	}
 	if c.Check != nil {
 		dst = record.AppendString(append(dst, record.Bit(c.Check.Critical, 1)), c.Check.Output)
@@ -326,7 +325,7 @@ func (*Patch) decode(r *reader, _ commandKind) Command {
 	c := &Patch{NS: r.Text(), ID: r.Text(), Epoch: r.Uvarint()}
 	named := r.Flags(patchAll)
 	if named&patchState != 0 {
-		c.State = new(LeaseState(r.Byte()))
+		c.State = new(lease.State(r.Byte()))
 	}
 	if named&patchAddress != 0 {
 		c.Address = new(r.Text())
@@ -338,13 +337,13 @@ func (*Patch) decode(r *reader, _ commandKind) Command {
 		c.Tags = new(r.Texts())
 	}
 	if named&patchMeta != 0 {
-		c.Meta = new(r.pairs())
+		c.Meta = new(lease.ReadPairs(&r.Reader))
 	}
 	if named&patchMerge != 0 {
-		c.Merge = &MetaMerge{Set: r.pairs(), Remove: r.Texts()}
+		c.Merge = &lease.MetaMerge{Set: lease.ReadPairs(&r.Reader), Remove: r.Texts()}
 	}
 	if named&patchCheck != 0 {
-		c.Check = &CheckResult{Critical: r.Flags(1) != 0, Output: r.Text()}
+		c.Check = &lease.CheckResult{Critical: r.Flags(1) != 0, Output: r.Text()}
 	}
 	if named&patchPerson != 0 {
 		c.Person = r.personPatch()
@@ -373,7 +372,7 @@ func (c *Patch) applyToLease(s *State) Result {
 	if !alive || s.leases.At(slot).Epoch != c.Epoch {
 		return s.refuseHolder(c.NS, c.ID, c.Epoch)
 	}
-	before := s.leaseCopy(slot)
+	before := s.leases.Copy(slot)
 	resolved := *c
 	resolved.State, resolved.Check = s.resolveDrain(c, &before)
 	after := resolved.patched(before)
@@ -381,28 +380,28 @@ func (c *Patch) applyToLease(s *State) Result {
 		after.Spec.Meta = c.keepHost(before.Spec.Meta, after.Spec.Meta)
 	}
 	s.applyKeptDrain(&after)
-	if c.Merge != nil && len(after.Spec.Meta) > MaxMetaPairs {
+	if c.Merge != nil && len(after.Spec.Meta) > lease.MaxMetaPairs {
 		return s.unchangedResult(core.TooMuchMeta)
 	}
 	if visible := (memberships{s}).patch(c, &before, &after); !visible {
-		if !sameLease(&before, &after) { // only the order of writes has changed
+		if !lease.SameContent(&before, &after) { // only the order of writes has changed
 			s.core.NextRevision()
-			s.leases.Repack(slot, new(after.Spec.content()))
+			s.leases.Repack(slot, &after.Spec)
 		}
 		return s.presentLease(core.OK, slot)
 	}
 	s.core.NextRevision()
 	s.rewriteLease(slot, &after)
-	l := new(s.leaseCopy(slot))
+	l := new(s.leases.Copy(slot))
 	s.emitEvent(updateEvent(&before, l), &before, l, nil)
 	return Result{Revision: s.core.Revision, Lease: l, Previous: s.previousTraffic(&before, l), RemainingMS: s.timer.remaining(slot)}
 }
 
 // patched returns l with the changes of c. A held lease stays held, and gets the state of c
 // when it is renewed. Holders may set the states Alive and Draining only.
-func (c *Patch) patched(l Lease) Lease {
-	if c.State != nil && (*c.State == Alive || *c.State == Draining) {
-		if l.State == Held {
+func (c *Patch) patched(l lease.Lease) lease.Lease {
+	if c.State != nil && (*c.State == lease.Alive || *c.State == lease.Draining) {
+		if l.State == lease.Held {
 			l.Resumes = *c.State
 		} else {
 			l.State = *c.State
@@ -421,7 +420,7 @@ func (c *Patch) patched(l Lease) Lease {
 		l.Spec.Meta = *c.Meta
 	}
 	if c.Merge != nil {
-		l.Spec.Meta = c.Merge.applyTo(l.Spec.Meta)
+		l.Spec.Meta = c.Merge.ApplyTo(l.Spec.Meta)
 	}
 	if c.Check != nil {
 		l.Spec.Check = *c.Check
@@ -429,27 +428,16 @@ func (c *Patch) patched(l Lease) Lease {
 	if c.Person != nil && l.Spec.Owner != "" {
 		c.Person.applyTo(&l.Spec.Person)
 	}
-	if !l.Spec.Check.Critical || !l.drains() {
-		l.Spec.Check = CheckResult{}
+	if !l.Spec.Check.Critical || !l.Drains() {
+		l.Spec.Check = lease.CheckResult{}
 	}
 	return l
 }
 
-func sameLease(a, b *Lease) bool {
-	return a.State == b.State && a.Resumes == b.Resumes && a.Spec.equal(&b.Spec)
-}
-
-func (s *Spec) equal(o *Spec) bool {
-	return s.Service == o.Service && s.Address == o.Address && s.Port == o.Port &&
-		slices.Equal(s.Tags, o.Tags) && slices.Equal(s.Meta, o.Meta) &&
-		s.Owner == o.Owner && s.Parent == o.Parent && s.OnClose == o.OnClose && s.Pinged == o.Pinged && s.Check == o.Check && s.Contends == o.Contends &&
-		s.Person == o.Person
-}
-
 // rewriteLease replaces the lease in a slot by a changed one.
-func (s *State) rewriteLease(slot uint32, to *Lease) {
+func (s *State) rewriteLease(slot uint32, to *lease.Lease) {
 	wasPersonal := s.leases.At(slot).IsPersonal()
-	s.leases.Rewrite(slot, &leases.Update{Content: to.Spec.content(), TTL: to.TTL, State: leases.State(to.State), Resumes: leases.State(to.Resumes)})
+	s.leases.Rewrite(slot, to)
 	s.locks.Touch(to.Epoch)
 
 	if to.IsPersonal() != wasPersonal {

@@ -8,14 +8,15 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestGrantMakesALease(t *testing.T) {
 	b := newBench(t)
-	spec := Spec{Service: "web", Address: "10.0.0.5", Port: 8080, Tags: []string{"v2"}, Meta: []Pair{{"zone", "a"}}}
+	spec := lease.Spec{Service: "web", Address: "10.0.0.5", Port: 8080, Tags: []string{"v2"}, Meta: []lease.Pair{{Key: "zone", Value: "a"}}}
 	r, ev := b.applyOne(&Grant{NS: "ns", ID: "web-1", Spec: spec, TTL: 10_000})
-	want := Lease{
-		NS: "ns", ID: "web-1", Spec: spec, State: Alive, Epoch: 1, TTL: 10_000,
+	want := lease.Lease{
+		NS: "ns", ID: "web-1", Spec: spec, State: lease.Alive, Epoch: 1, TTL: 10_000,
 		GrantedAt: b.wall, RenewedAt: b.wall, Revision: 1,
 	}
 	if !r.Created || r.Revision != 1 || r.RemainingMS != 10_000 || !reflect.DeepEqual(*r.Lease, want) {
@@ -35,16 +36,16 @@ func TestTakeOverIsOneEventWithBoth(t *testing.T) {
 	b := newBench(t)
 	old := b.grant("a")
 	b.beat(old, 4)
-	r, ev := b.applyOne(&Grant{NS: "ns", ID: "a", TTL: 5000, Spec: Spec{Service: "web"}})
+	r, ev := b.applyOne(&Grant{NS: "ns", ID: "a", TTL: 5000, Spec: lease.Spec{Service: "web"}})
 	if r.Code != core.OK || r.Created || r.ReplacedEpoch != old || r.Lease.Epoch != 2 {
 		t.Errorf("result %+v", r)
 	}
-	want := Certificate{
-		NS: "ns", ID: "a", Epoch: old, Cause: CauseReplaced, At: b.wall, Revision: 2, Judge: "n1", Term: 1,
+	want := lease.EndRecord{
+		NS: "ns", ID: "a", Epoch: old, Cause: lease.CauseReplaced, At: b.wall, Revision: 2, Leader: "n1", Term: 1,
 		LastSeq: 4, LastRenewalAgeMS: 1000, TTL: 10_000, Missed: 3,
 	}
-	if ev.Type != EventReplaced || ev.Lease.Epoch != 2 || ev.Epoch != 2 || ev.Service != "web" || *ev.Certificate != want {
-		t.Errorf("event %+v, certificate %+v", ev, ev.Certificate)
+	if ev.Type != EventReplaced || ev.Lease.Epoch != 2 || ev.Epoch != 2 || ev.Service != "web" || *ev.EndRecord != want {
+		t.Errorf("event %+v, certificate %+v", ev, ev.EndRecord)
 	}
 	if got := b.beat(old, 5); got.Code != core.Superseded || got.Current != 2 {
 		t.Errorf("a beat of the old epoch: %+v", got)
@@ -81,7 +82,7 @@ func TestIdempotencyKey(t *testing.T) {
 		t.Errorf("replaced since: %+v", r)
 	}
 	b.applyOne(&Evict{NS: "ns", ID: "a"})
-	if r, _ := b.applyOne(keyed("k")); r.Code != core.Ended || r.Certificate.Epoch != epoch || r.Certificate.Cause != CauseReplaced {
+	if r, _ := b.applyOne(keyed("k")); r.Code != core.Ended || r.EndRecord.Epoch != epoch || r.EndRecord.Cause != lease.CauseReplaced {
 		t.Errorf("ended: %+v", r)
 	}
 	b.applyOne(&Serve{Term: 1, ClusterID: "c", Retention: Retention{CertificateMS: 1}})
@@ -101,7 +102,7 @@ func TestRepeatedGrantAnswersTheSame(t *testing.T) {
 			if tt.old {
 				b.grant("a")
 			}
-			keyed := &Grant{NS: "ns", ID: "a", TTL: 1000, Key: "k", Spec: Spec{Address: "here", Tags: []string{"t"}}}
+			keyed := &Grant{NS: "ns", ID: "a", TTL: 1000, Key: "k", Spec: lease.Spec{Address: "here", Tags: []string{"t"}}}
 			first, _ := b.applyOne(keyed)
 			if (first.ReplacedEpoch != 0) != tt.old || first.Revision != first.Lease.Epoch {
 				t.Fatalf("first: %+v", first)
@@ -147,7 +148,7 @@ func TestRenewal(t *testing.T) {
 			if got := b.beat(epoch, tt.seq); got != tt.want {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
-			l, _ := b.r.Lease("ns", "a")
+			l, _ := b.r.Leases().Get("ns", "a")
 			if l.Missed != tt.miss || b.r.Revision() != before || l.Seq != l.Renewals+l.Missed {
 				t.Errorf("missed %d of seq %d, revision %d", l.Missed, l.Seq, b.r.Revision())
 			}
@@ -176,7 +177,7 @@ func TestNamedRenewalOfAnotherEpoch(t *testing.T) {
 		}
 	}
 	b.applyOne(&Leave{NS: "ns", ID: "a", Epoch: now})
-	if r, _ := b.applyOne(&RenewNamed{"ns", "a", now, 2}); r.Code != core.Ended || r.Certificate.Epoch != now {
+	if r, _ := b.applyOne(&RenewNamed{"ns", "a", now, 2}); r.Code != core.Ended || r.EndRecord.Epoch != now {
 		t.Errorf("after the end: %+v", r)
 	}
 	if r, _ := b.applyOne(&RenewNamed{"ns", "b", now, 2}); r.Code != core.Superseded && r.Code != core.NotFound {
@@ -191,7 +192,7 @@ func TestLeaveAndEvictAnswerTheSameAgain(t *testing.T) {
 	b := newBench(t)
 	epoch := b.grant("a")
 	left, ev := b.applyOne(&Leave{NS: "ns", ID: "a", Epoch: epoch})
-	if left.Code != core.OK || left.Certificate.Cause != CauseLeft || ev.Type != EventLeft || ev.Lease != nil || ev.Epoch != epoch {
+	if left.Code != core.OK || left.EndRecord.Cause != lease.CauseLeft || ev.Type != EventLeft || ev.Lease != nil || ev.Epoch != epoch {
 		t.Errorf("leave: %+v, event %+v", left, ev)
 	}
 	again := func(c Command, want Result) {
@@ -201,21 +202,21 @@ func TestLeaveAndEvictAnswerTheSameAgain(t *testing.T) {
 		}
 	}
 	again(&Leave{NS: "ns", ID: "a", Epoch: epoch}, left)
-	again(&Evict{NS: "ns", ID: "a"}, Result{Code: core.Ended, Revision: 2, Certificate: left.Certificate})
+	again(&Evict{NS: "ns", ID: "a"}, Result{Code: core.Ended, Revision: 2, EndRecord: left.EndRecord})
 	newer := b.grant("a")
 	again(&Leave{NS: "ns", ID: "a", Epoch: epoch}, left)
 	evicted, ev := b.applyOne(&Evict{NS: "ns", ID: "a"})
-	if evicted.Certificate.Cause != CauseEvicted || ev.Type != EventEvicted {
+	if evicted.EndRecord.Cause != lease.CauseEvicted || ev.Type != EventEvicted {
 		t.Errorf("evict: %+v", evicted)
 	}
 	again(&Evict{NS: "ns", ID: "a"}, evicted)
-	again(&Leave{NS: "ns", ID: "a", Epoch: newer}, Result{Code: core.Ended, Revision: b.r.Revision(), Certificate: evicted.Certificate})
+	again(&Leave{NS: "ns", ID: "a", Epoch: newer}, Result{Code: core.Ended, Revision: b.r.Revision(), EndRecord: evicted.EndRecord})
 	again(&Evict{NS: "ns", ID: "nobody"}, Result{Code: core.NotFound, Revision: b.r.Revision()})
 	b.check()
 }
 
 func TestPatch(t *testing.T) {
-	draining, alive, held := Draining, Alive, Held
+	draining, alive, held := lease.Draining, lease.Alive, lease.Held
 	address := "10.0.0.9"
 	for _, tt := range []struct {
 		name  string
@@ -232,7 +233,7 @@ func TestPatch(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			b := newBench(t)
-			b.applyOne(&Grant{NS: "ns", ID: "a", TTL: 1000, Spec: Spec{Service: "web", Tags: []string{"v1"}}})
+			b.applyOne(&Grant{NS: "ns", ID: "a", TTL: 1000, Spec: lease.Spec{Service: "web", Tags: []string{"v1"}}})
 			p := tt.patch
 			p.NS, p.ID, p.Epoch = "ns", "a", 1
 			r, ev := b.applyOne(&p)
@@ -252,12 +253,12 @@ func TestPatch(t *testing.T) {
 
 func TestAliveTakesDrainingBack(t *testing.T) {
 	b := newBench(t)
-	b.applyOne(&Grant{NS: "ns", ID: "a", TTL: 1000, Spec: Spec{Service: "web"}})
-	b.applyOne(&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(Draining)})
+	b.applyOne(&Grant{NS: "ns", ID: "a", TTL: 1000, Spec: lease.Spec{Service: "web"}})
+	b.applyOne(&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(lease.Draining)})
 	if got := b.r.Services("ns", "", 1000)[0]; got.Alive != 0 || got.Draining != 1 || got.Revision != 2 {
 		t.Errorf("draining: %+v", got)
 	}
-	if _, ev := b.applyOne(&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(Alive)}); ev.Type != EventUpdated || ev.Lease.State != Alive {
+	if _, ev := b.applyOne(&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(lease.Alive)}); ev.Type != EventUpdated || ev.Lease.State != lease.Alive {
 		t.Errorf("event %+v", ev)
 	}
 }
@@ -276,12 +277,12 @@ func TestBurialIsConditional(t *testing.T) {
 	}
 	b.at.Term = 1
 	r, ev := b.applyOne(x)
-	want := Certificate{
-		NS: "ns", ID: "silent", Epoch: silent, Cause: CauseExpired, At: b.wall, Revision: 5, Judge: "n1", Term: 1,
-		LastSeq: 2, LastRenewalAgeMS: 10_300, TTL: 10_000, OverdueMS: 300, Missed: 1, JudgeStallMS: 450,
+	want := lease.EndRecord{
+		NS: "ns", ID: "silent", Epoch: silent, Cause: lease.CauseExpired, At: b.wall, Revision: 5, Leader: "n1", Term: 1,
+		LastSeq: 2, LastRenewalAgeMS: 10_300, TTL: 10_000, OverdueMS: 300, Missed: 1, LeaderStallMS: 450,
 	}
-	if r.Buried != 1 || *ev.Certificate != want {
-		t.Errorf("buried %d: %+v", r.Buried, ev.Certificate)
+	if r.Buried != 1 || *ev.EndRecord != want {
+		t.Errorf("buried %d: %+v", r.Buried, ev.EndRecord)
 	}
 	if r, ev := b.applyOne(x); r.Buried != 0 || ev != nil {
 		t.Errorf("the same again: %+v", r)
@@ -322,7 +323,7 @@ func TestCertificatesAreForgotten(t *testing.T) {
 	b.applyOne(&Serve{Term: 1, Retention: Retention{CertificateMax: 3, CertificateMS: 60_000}})
 	epochs := end(5)
 	for i, epoch := range epochs {
-		if _, kept := b.r.CertificateOf(epoch); kept != (i >= 2) {
+		if _, kept := b.r.EndRecordOf(epoch); kept != (i >= 2) {
 			t.Errorf("number %d of 5 is kept: %v", i, kept)
 		}
 		if got := b.beat(epoch, 1).Code; (got == core.Ended) != (i >= 2) {

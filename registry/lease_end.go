@@ -5,14 +5,14 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
 // ending says how a lease ends. If the judge has not measured the age of the last renewal,
 // the certificate computes it from wall times.
 type ending struct {
-	cause      Cause
+	cause      lease.Cause
 	measured   bool
 	ageMS      uint32
 	overdueMS  uint32
@@ -26,10 +26,10 @@ type ending struct {
 
 // endLease removes a live lease from every index and adds its certificate, which has the
 // current revision. It returns both the lease as it was and the certificate.
-func (s *State) endLease(slot uint32, how ending) (*Lease, *Certificate) {
-	before := new(s.leaseCopy(slot))
+func (s *State) endLease(slot uint32, how ending) (*lease.Lease, *lease.EndRecord) {
+	before := new(s.leases.Copy(slot))
 	c := s.newCertificate(slot, how)
-	c.drained = s.core.Rules >= core.DrainRules && before.isDrained() && !s.KeepsDrain(before.NS, before.ID) // a kept drain ends with its record
+	c.drained = s.core.Rules >= core.DrainRules && before.IsDrained() && !s.KeepsDrain(before.NS, before.ID) // a kept drain ends with its record
 	if before.Spec.IsDevice() {
 		s.noteSighting(before, how.cause)
 	}
@@ -37,9 +37,9 @@ func (s *State) endLease(slot uint32, how ending) (*Lease, *Certificate) {
 		s.mail.AbandonCopies(s.leases.At(slot).Box)
 	}
 	s.removeLease(slot)
-	s.endContender(&c.Certificate)
+	s.endContender(&c.EndRecord)
 	s.certificates.add(c)
-	return before, &c.Certificate
+	return before, &c.EndRecord
 }
 
 // removeLease removes a lease from every table. It undoes addLease.
@@ -49,20 +49,14 @@ func (s *State) removeLease(slot uint32) {
 	if l.IsStored() {
 		s.image.recordLost(record.KindLease, l.Epoch)
 	}
-	s.unindexTies(l)
-	s.families.unsettle(l.Epoch)
-	g := s.leases.Group(l.Group)
-	ns, service, held := g.NS(), g.Service, l.State == leases.Held
+	s.unindexOwner(l)
 	s.leases.Remove(slot)
-	if held {
-		s.holds.DropEmpty(ns, service)
-	}
 }
 
 func (s *State) newCertificate(slot uint32, how ending) *certificate {
 	l := s.leases.At(slot)
 	g := s.leases.Group(l.Group)
-	renewed := s.renewedAt(l)
+	renewed := s.leases.RenewedAt(l)
 	age := uint64(max(0, s.core.Wall-renewed))
 	if how.measured {
 		age = uint64(how.ageMS)
@@ -71,17 +65,17 @@ func (s *State) newCertificate(slot uint32, how ending) *certificate {
 		renewed = 0
 	}
 	c := &certificate{
-		Certificate: Certificate{
+		EndRecord: lease.EndRecord{
 			NS: g.NS(), ID: l.ID(), Service: g.Service, Epoch: l.Epoch, Cause: how.cause,
-			At: s.core.Wall, Revision: s.core.Revision, Judge: s.entry.proposer, Term: s.core.Term, LastSeq: l.Seq,
+			At: s.core.Wall, Revision: s.core.Revision, Leader: s.entry.proposer, Term: s.core.Term, LastSeq: l.Seq,
 			LastRenewalAgeMS: age, TTL: l.TTL, OverdueMS: uint64(how.overdueMS), Missed: l.Missed(),
-			JudgeStallMS: how.stallMS, RenewedAt: renewed, EvictedBy: how.evictedBy, WithParent: how.withParent,
+			LeaderStallMS: how.stallMS, RenewedAt: renewed, EvictedBy: how.evictedBy, WithParent: how.withParent,
 			Failed: how.failed, Reason: how.reason,
 		},
 		key: l.Packed.Origin().Key, ended: s.core.ClusterMS,
 	}
 	if s.core.Rules >= core.PresenceRules {
-		c.details, c.port = l.Packed.Details(), l.Port
+		c.Details, c.Port = l.Packed.Details(), l.Port
 	}
 	if s.core.Rules >= core.FleetRules {
 		c.granted = l.Granted
@@ -133,7 +127,7 @@ func (*Leave) decode(r *reader, kind commandKind) Command {
 func (c *Leave) apply(s *State) Result {
 	slot, alive := s.leases.FindID(c.NS, c.ID)
 	if alive && s.leases.At(slot).Epoch == c.Epoch {
-		how := ending{cause: CauseLeft, failed: c.Failed}
+		how := ending{cause: lease.CauseLeft, failed: c.Failed}
 		if c.Failed {
 			how.reason = c.Reason
 		}
@@ -142,9 +136,9 @@ func (c *Leave) apply(s *State) Result {
 	freed := !s.entry.inTxn && s.locks.Release(c.NS, c.ID, c.Epoch) // a former holder that leaves has stopped
 	switch old := s.certificates.ofEpoch(c.NS, c.ID, c.Epoch); {
 	case old != nil && freed:
-		return Result{Revision: s.core.Revision, Certificate: &old.Certificate}
-	case old != nil && old.Cause == CauseLeft:
-		return Result{Revision: old.Revision, Certificate: &old.Certificate}
+		return Result{Revision: s.core.Revision, EndRecord: &old.EndRecord}
+	case old != nil && old.Cause == lease.CauseLeft:
+		return Result{Revision: old.Revision, EndRecord: &old.EndRecord}
 	}
 	return s.refuseHolder(c.NS, c.ID, c.Epoch)
 }
@@ -177,7 +171,7 @@ func (*Evict) decode(r *reader, kind commandKind) Command {
 // apply ends the live lease of an id. A repeated Evict gets the same certificate.
 func (c *Evict) apply(s *State) Result {
 	if slot, alive := s.leases.FindID(c.NS, c.ID); alive {
-		how := ending{cause: CauseEvicted}
+		how := ending{cause: lease.CauseEvicted}
 		if s.core.Rules >= core.TokenRules {
 			how.evictedBy = c.By
 		}
@@ -187,11 +181,11 @@ func (c *Evict) apply(s *State) Result {
 	switch {
 	case old == nil:
 		return s.unchangedResult(core.NotFound)
-	case old.Cause == CauseEvicted:
-		return Result{Revision: old.Revision, Certificate: &old.Certificate}
+	case old.Cause == lease.CauseEvicted:
+		return Result{Revision: old.Revision, EndRecord: &old.EndRecord}
 	}
 	r := s.unchangedResult(core.Ended)
-	r.Certificate = &old.Certificate
+	r.EndRecord = &old.EndRecord
 	return r
 }
 
@@ -199,7 +193,7 @@ func (s *State) endByCommand(slot uint32, how ending, kind EventType) Result {
 	s.core.NextRevision()
 	before, c := s.endLease(slot, how)
 	s.emitEvent(kind, before, nil, c)
-	return Result{Revision: s.core.Revision, Certificate: c}
+	return Result{Revision: s.core.Revision, EndRecord: c}
 }
 
 // Burial is one lease of an Expire or a Hold, with the times that the judge measured on
@@ -275,7 +269,7 @@ func (c *Expire) apply(s *State) Result {
 //go:noinline
 func (s *State) prefetchBurials(next []Burial) (read uint64) {
 	var (
-		live   [fetchAhead]*leases.Lease
+		live   [fetchAhead]*lease.Live
 		hashes [fetchAhead]uint64
 	)
 	for _, b := range next {
@@ -311,7 +305,7 @@ func (s *State) buryLease(b Burial, stallMS uint32) bool {
 		return false
 	}
 	s.core.NextRevision()
-	before, c := s.endLease(slot, ending{cause: CauseExpired, measured: true, ageMS: b.AgeMS, overdueMS: b.OverdueMS, stallMS: stallMS})
+	before, c := s.endLease(slot, ending{cause: lease.CauseExpired, measured: true, ageMS: b.AgeMS, overdueMS: b.OverdueMS, stallMS: stallMS})
 	s.emitEvent(EventExpired, before, nil, c)
 	return true
 }

@@ -1,60 +1,12 @@
 package registry
 
 import (
-	"cmp"
 	"encoding/binary"
-	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
-
-// HoldStatus is one hold under which leases are held now.
-type HoldStatus struct {
-	NS, Service string // Service "" for all of the namespace
-	Held        int    // leases
-	Reason      string // what was seen when it began
-	SinceMS     uint64 // for how long it has lasted, in cluster time
-	EndsMS      uint64 // time until it ends at the latest; 0 if it has ended
-}
-
-// Holds returns the holds under which leases are held, by namespace and
-// service, as of a cluster time (see ClusterNow).
-func (s *State) Holds(now uint64) []HoldStatus {
-	var list []HoldStatus
-	for _, h := range s.holds.All() {
-		if held := s.holds.HeldUnder(h); held > 0 {
-			list = append(list, HoldStatus{
-				NS: h.NS, Service: h.Service, Held: held, Reason: h.Reason,
-				SinceMS: now - min(now, h.Since), EndsMS: h.Ends - min(h.Ends, now),
-			})
-		}
-	}
-	slices.SortFunc(list, func(a, b HoldStatus) int {
-		return cmp.Or(cmp.Compare(a.NS, b.NS), cmp.Compare(a.Service, b.Service))
-	})
-	return list
-}
-
-// Held returns the number of held leases, without children.
-func (s *State) Held() (count int) {
-	if s.holds.Len() == 0 {
-		return 0
-	}
-	return s.leases.CountHeld()
-}
-
-func (s *State) heldReason(l *leases.Lease) string {
-	if parent, alive := s.leases.ParentOf(l); alive {
-		l = s.leases.At(parent)
-	}
-	g := s.leases.Group(l.Group)
-	if h := s.holds.Of(g.NS(), g.Service); h != nil {
-		return h.Reason
-	}
-	return ""
-}
 
 // Hold keeps overdue leases from being buried, because too many leases of their scope
 // fell silent at once (see Protection). Like Expire it has no effect on a lease that was
@@ -63,8 +15,8 @@ type Hold struct {
 	Term    uint64
 	NS      string // of the scope
 	Service string // "" for all of the namespace
-	// Reason, MaxMS and RestMS are used by the first Hold of a scope, which begins the
-	// hold. Reason tells people what the judge saw. MaxMS is how long the hold lasts at
+	// Reason, MaxHoldMS and RestMS are used by the first Hold of a scope, which begins the
+	// hold. Reason tells people what the judge saw. MaxHoldMS is how long the hold lasts at
 	// most, and RestMS how long after that, or after a Release, no lease of the scope is
 	// held again, both in milliseconds of cluster time.
 	Reason        string
@@ -115,17 +67,17 @@ func (s *State) holdLease(c *Hold, b Burial) bool {
 	}
 	l := s.leases.At(slot)
 	g := s.leases.Group(l.Group)
-	if l.Seq != b.Seq || l.State == leases.Held || l.IsChild() || l.IsPinged() || g.NS() != c.NS || c.Service != "" && g.Service != c.Service {
+	if l.Seq != b.Seq || l.State == lease.Held || l.IsChild() || l.IsPinged() || g.NS() != c.NS || c.Service != "" && g.Service != c.Service {
 		return false
 	}
-	if h := s.holds.Of(g.NS(), g.Service); h == nil {
-		s.holds.Begin(c.NS, c.Service, c.Reason, c.MaxMS, c.RestMS)
+	if h := s.leases.HoldOf(g.NS(), g.Service); h == nil {
+		s.leases.BeginHold(c.NS, c.Service, c.Reason, c.MaxMS, c.RestMS)
 		s.entry.begun++
 	} else if h.HasEnded(s.core.ClusterMS) {
 		return false
 	}
 	s.core.NextRevision()
-	s.setLeaseState(slot, leases.Held, l.State, EventHeld)
+	s.setLeaseState(slot, lease.Held, l.State, EventHeld)
 	return true
 }
 
@@ -136,15 +88,14 @@ func (s *State) releaseLease(slot uint32) {
 	s.core.NextRevision()
 	s.setLeaseState(slot, l.Resumes(), 0, EventReleased)
 	g := s.leases.Group(l.Group)
-	s.holds.DropEmpty(g.NS(), g.Service)
+	s.leases.DropEmptyHolds(g.NS(), g.Service)
 }
 
 // setLeaseState changes the state of a lease with the current revision, and adds the event.
-func (s *State) setLeaseState(slot uint32, to, resumes leases.State, kind EventType) {
-	l, before := s.leases.At(slot), new(s.leaseCopy(slot))
+func (s *State) setLeaseState(slot uint32, to, resumes lease.State, kind EventType) {
+	before := new(s.leases.Copy(slot))
 	s.leases.SetState(slot, to, resumes)
-	s.families.unsettle(l.Epoch)
-	s.emitEvent(kind, before, new(s.leaseCopy(slot)), nil)
+	s.emitEvent(kind, before, new(s.leases.Copy(slot)), nil)
 }
 
 // Release ends the holds of a namespace and of its services, or of one service alone.
@@ -170,7 +121,7 @@ func (*Release) decode(r *reader, _ commandKind) Command {
 // apply ends the holds of a namespace or of one service. Their rest begins.
 func (c *Release) apply(s *State) Result {
 	held := s.leases.HeldIn(c.NS, c.Service)
-	s.holds.Release(c.NS, c.Service)
+	s.leases.ReleaseHolds(c.NS, c.Service)
 	r := s.unchangedResult(core.OK)
 	r.Buried = held
 	return r

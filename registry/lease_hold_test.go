@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/hold"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // holdBench grants leases and holds some of them.
@@ -19,7 +19,7 @@ func newHoldBench(t *testing.T) *holdBench {
 	t.Helper()
 	w := &holdBench{newBench(t), make(map[string]uint64)}
 	for id, service := range map[string]string{"a": "web", "b": "web", "c": "web", "d": "db", "e": ""} {
-		r, _ := w.applyOne(&Grant{NS: "ns", ID: id, TTL: 10_000, Spec: Spec{Service: service}})
+		r, _ := w.applyOne(&Grant{NS: "ns", ID: id, TTL: 10_000, Spec: lease.Spec{Service: service}})
 		w.epochs[id] = r.Lease.Epoch
 	}
 	return w
@@ -50,8 +50,8 @@ func (w *holdBench) passTime(seconds int) {
 	w.check()
 }
 
-func (w *holdBench) state(id string) LeaseState {
-	l, _ := w.r.Lease("ns", id)
+func (w *holdBench) state(id string) lease.State {
+	l, _ := w.r.Leases().Get("ns", id)
 	return l.State
 }
 
@@ -60,24 +60,24 @@ func TestHoldHoldsAndARenewalReleases(t *testing.T) {
 	before := w.r.Revision()
 	out := w.entry(&Hold{Term: 1, NS: "ns", Service: "web", Reason: "1 of 1", MaxMS: 60_000, Burials: []Burial{{Epoch: w.epochs["a"]}}})
 	ev := out.Events[0]
-	if out.Holds != 1 || ev.Type != EventHeld || ev.Revision != before+1 || ev.Lease.State != Held || ev.Lease.HeldReason != "1 of 1" || ev.Lease.Resumes != Alive {
+	if out.Holds != 1 || ev.Type != EventHeld || ev.Revision != before+1 || ev.Lease.State != lease.Held || ev.Lease.HeldReason != "1 of 1" || ev.Lease.Resumes != lease.Alive {
 		t.Fatalf("held: %+v, %+v", out, ev.Lease)
 	}
 	if got := w.r.Services("ns", "", 1000)[1]; got.Held != 1 || got.Alive != 2 || got.Revision != before+1 {
 		t.Errorf("services: %+v", got)
 	}
-	want := []HoldStatus{{NS: "ns", Service: "web", Held: 1, Reason: "1 of 1", EndsMS: 60_000}}
-	if got := w.r.Holds(w.r.core.ClusterMS); !reflect.DeepEqual(got, want) || w.r.Held() != 1 {
+	want := []lease.HoldStatus{{NS: "ns", Service: "web", Held: 1, Reason: "1 of 1", EndsMS: 60_000}}
+	if got := w.r.Leases().Holds(w.r.core.ClusterMS); !reflect.DeepEqual(got, want) || w.r.Leases().CountHeld() != 1 {
 		t.Errorf("holds: %+v", got)
 	}
-	if page := w.r.List(Query{NS: "ns", Limit: 9, States: []LeaseState{Held}}); len(page.Leases) != 1 {
+	if page := w.r.List(Query{NS: "ns", Limit: 9, States: []lease.State{lease.Held}}); len(page.Leases) != 1 {
 		t.Errorf("listed: %+v", page.Leases)
 	}
 	r, ev2 := w.applyOne(&Renew{Beats: Beats{}.Append(w.epochs["a"], 1)})
-	if r.Beats[0].Code != core.OK || r.Revision != before+2 || ev2.Type != EventReleased || ev2.Lease.State != Alive || ev2.Lease.HeldReason != "" || ev2.Lease.Seq != 1 {
+	if r.Beats[0].Code != core.OK || r.Revision != before+2 || ev2.Type != EventReleased || ev2.Lease.State != lease.Alive || ev2.Lease.HeldReason != "" || ev2.Lease.Seq != 1 {
 		t.Fatalf("released: %+v, %+v", r, ev2)
 	}
-	if w.r.Holds(w.r.core.ClusterMS) != nil || len(holdsOf(w.r.State)) != 0 {
+	if w.r.Leases().Holds(w.r.core.ClusterMS) != nil || len(holdsOf(w.r.State)) != 0 {
 		t.Error("a hold of nobody is remembered")
 	}
 	w.check()
@@ -129,8 +129,8 @@ func TestHeldLeasesEndAsOthersDo(t *testing.T) {
 			if _, ev := w.applyOne(end.command(w.epochs["a"])); ev == nil || ev.Type != end.event {
 				t.Fatalf("event %+v", ev)
 			}
-			if w.r.Held() != 0 || len(holdsOf(w.r.State)) != 0 {
-				t.Errorf("holds %+v", w.r.Holds(w.r.core.ClusterMS))
+			if w.r.Leases().CountHeld() != 0 || len(holdsOf(w.r.State)) != 0 {
+				t.Errorf("holds %+v", w.r.Leases().Holds(w.r.core.ClusterMS))
 			}
 			w.check()
 		})
@@ -140,7 +140,7 @@ func TestHeldLeasesEndAsOthersDo(t *testing.T) {
 func TestAHeldIDIsTaken(t *testing.T) {
 	w := newHoldBench(t)
 	w.holdLeases("web", "a")
-	if r, _ := w.applyOne(&Grant{NS: "ns", ID: "a", TTL: 500, IfAbsent: true}); r.Code != core.Taken || r.Lease.State != Held {
+	if r, _ := w.applyOne(&Grant{NS: "ns", ID: "a", TTL: 500, IfAbsent: true}); r.Code != core.Taken || r.Lease.State != lease.Held {
 		t.Errorf("%+v", r)
 	}
 }
@@ -148,22 +148,22 @@ func TestAHeldIDIsTaken(t *testing.T) {
 func TestHeldLeaseResumesWhatItWas(t *testing.T) {
 	for _, tt := range []struct {
 		name          string
-		before, while *LeaseState
-		want          LeaseState
+		before, while *lease.State
+		want          lease.State
 		event         EventType // of the patch while it is held
 	}{
-		{"alive", nil, nil, Alive, 0},
-		{"draining", new(Draining), nil, Draining, 0},
-		{"drains while held", nil, new(Draining), Draining, EventDraining},
-		{"undone while held", new(Draining), new(Alive), Alive, EventUpdated},
-		{"no news", new(Draining), new(Draining), Draining, 0},
+		{"alive", nil, nil, lease.Alive, 0},
+		{"draining", new(lease.Draining), nil, lease.Draining, 0},
+		{"drains while held", nil, new(lease.Draining), lease.Draining, EventDraining},
+		{"undone while held", new(lease.Draining), new(lease.Alive), lease.Alive, EventUpdated},
+		{"no news", new(lease.Draining), new(lease.Draining), lease.Draining, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			w := newHoldBench(t)
 			w.applyOne(&Patch{NS: "ns", ID: "a", Epoch: w.epochs["a"], State: tt.before})
 			w.holdLeases("web", "a")
 			r, ev := w.applyOne(&Patch{NS: "ns", ID: "a", Epoch: w.epochs["a"], State: tt.while})
-			if r.Lease.State != Held || (ev == nil) != (tt.event == 0) || ev != nil && ev.Type != tt.event {
+			if r.Lease.State != lease.Held || (ev == nil) != (tt.event == 0) || ev != nil && ev.Type != tt.event {
 				t.Fatalf("patched: %+v, event %+v", r.Lease, ev)
 			}
 			_, ev = w.applyOne(&RenewNamed{"ns", "a", w.epochs["a"], 1})
@@ -182,7 +182,7 @@ func TestOnlyAHigherSeqReleases(t *testing.T) {
 	for _, seq := range []uint64{5, 4, 0, 5 + MaxJump + 1} {
 		w.beat(w.epochs["a"], seq)
 	}
-	if w.state("a") != Held {
+	if w.state("a") != lease.Held {
 		t.Error("released by a beat that was not accepted")
 	}
 }
@@ -192,10 +192,10 @@ func TestReleaseEndsAHoldThatRests(t *testing.T) {
 	w.holdLeases("web", "a", "b")
 	w.passTime(10)
 	r, ev := w.applyOne(&Release{"ns", "web"})
-	if r.Buried != 2 || ev != nil || w.state("a") != Held {
+	if r.Buried != 2 || ev != nil || w.state("a") != lease.Held {
 		t.Fatalf("%+v, %+v", r, ev)
 	}
-	if got := w.r.Holds(w.r.core.ClusterMS); len(got) != 1 || got[0].EndsMS != 0 {
+	if got := w.r.Leases().Holds(w.r.core.ClusterMS); len(got) != 1 || got[0].EndsMS != 0 {
 		t.Errorf("holds: %+v", got)
 	}
 	if again, _ := w.applyOne(&Release{"ns", "web"}); again.Buried != 2 || holdsOf(w.r.State)[serviceName{"ns", "web"}].Rests != 46_000 {
@@ -228,7 +228,7 @@ func TestReleaseOfOneServiceOfAHeldNamespace(t *testing.T) {
 	if r, _ := w.applyOne(&Release{"ns", "web"}); r.Buried != 1 {
 		t.Errorf("released %d", r.Buried)
 	}
-	got := w.r.Holds(w.r.core.ClusterMS)
+	got := w.r.Leases().Holds(w.r.core.ClusterMS)
 	if len(got) != 2 || got[0].Held != 2 || got[0].EndsMS == 0 || got[1].Service != "web" || got[1].Held != 1 || got[1].EndsMS != 0 {
 		t.Errorf("holds: %+v", got)
 	}
@@ -257,7 +257,7 @@ func TestReleaseOfANamespaceEndsAllItsHolds(t *testing.T) {
 	if r, _ := w.applyOne(&Release{"ns", ""}); r.Buried != 2 {
 		t.Errorf("released %d", r.Buried)
 	}
-	for _, h := range w.r.Holds(w.r.core.ClusterMS) {
+	for _, h := range w.r.Leases().Holds(w.r.core.ClusterMS) {
 		if h.EndsMS != 0 {
 			t.Errorf("goes on: %+v", h)
 		}
@@ -271,7 +271,7 @@ func TestHoldIsBounded(t *testing.T) {
 		Burials: []Burial{{Epoch: w.epochs["a"]}},
 	})
 	h := holdsOf(w.r.State)[serviceName{ns: "ns"}]
-	if len(h.Reason) != hold.MaxReason || h.Ends-h.Since != hold.MaxMS || h.Rests-h.Ends != hold.MaxMS {
+	if len(h.Reason) != lease.MaxHoldReason || h.Ends-h.Since != lease.MaxHoldMS || h.Rests-h.Ends != lease.MaxHoldMS {
 		t.Errorf("%+v", h)
 	}
 }
@@ -288,7 +288,7 @@ func TestHeldLeaseOutlivesAReload(t *testing.T) {
 		d.log = append(d.log, logged{at, e.Append(nil), r.Digest(), services(r.State)})
 		return out
 	}
-	do(r, &Grant{NS: "a", ID: "x", TTL: 10_000}, &Patch{NS: "a", ID: "x", Epoch: 1, State: new(Draining)})
+	do(r, &Grant{NS: "a", ID: "x", TTL: 10_000}, &Patch{NS: "a", ID: "x", Epoch: 1, State: new(lease.Draining)})
 	d.flush(r.State)
 	d.renewals = r.Renewals()
 	do(r, &Renew{Beats: Beats{}.Append(1, 1)})
@@ -300,11 +300,11 @@ func TestHeldLeaseOutlivesAReload(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, r := range []*Replica{r, again} {
-		l, _ := r.Lease("a", "x")
-		if l.State != Held || l.Resumes != Draining || l.HeldReason != "1 of 1" || l.Seq != 1 {
+		l, _ := r.Leases().Get("a", "x")
+		if l.State != lease.Held || l.Resumes != lease.Draining || l.HeldReason != "1 of 1" || l.Seq != 1 {
 			t.Fatalf("%+v", l)
 		}
-		if ev := do(r, &Renew{Beats: Beats{}.Append(1, 2)}).Events; len(ev) != 1 || ev[0].Lease.State != Draining {
+		if ev := do(r, &Renew{Beats: Beats{}.Append(1, 2)}).Events; len(ev) != 1 || ev[0].Lease.State != lease.Draining {
 			t.Errorf("released: %+v", ev)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Join grants a device and its memberships, which become its children whatever Spec.Parent says.
@@ -31,7 +32,7 @@ func (c *Join) apply(s *State) Result {
 	}
 	rooms := GrantBatch{slices.Clone(c.Rooms.Grants)}
 	for i := range rooms.Grants {
-		rooms.Grants[i].Spec.Parent = Parent{ID: r.Lease.ID, Epoch: r.Lease.Epoch}
+		rooms.Grants[i].Spec.Parent = lease.Parent{ID: r.Lease.ID, Epoch: r.Lease.Epoch}
 	}
 	if len(rooms.Grants) > 0 {
 		r.Beats = rooms.apply(s).Beats

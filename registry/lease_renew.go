@@ -5,7 +5,7 @@ import (
 	"math"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -113,7 +113,7 @@ func (s *State) prefetchBeats(next Beats) (read uint64) {
 // namespaceFilter tells which groups belong to a namespace. It remembers its last answer,
 // since most beats of a batch are of the same group as the beat before.
 type namespaceFilter struct {
-	table  *leases.Table
+	table  *lease.Table
 	ns     string
 	last   uint32 // the group of the last question + 1, 0 for none
 	inside bool   // the last answer
@@ -141,7 +141,7 @@ func (s *State) applyBeat(slot uint32, seq uint64) BeatResult {
 	case seq > l.Seq && seq-l.Seq <= MaxJump:
 		s.timer.renewLease(slot, l.TTL)
 		s.leases.Renew(l, seq, s.entry.wall)
-		if l.State == leases.Held && !s.entry.again && !l.IsChild() {
+		if l.State == lease.Held && !s.entry.again && !l.IsChild() {
 			s.releaseLease(slot)
 		}
 		return BeatResult{TTL: l.TTL, RemainingMS: l.TTL, Pending: s.mail.Pending(l.Box)}

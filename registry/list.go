@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Query selects live leases. All its conditions must be true.
@@ -17,8 +17,8 @@ type Query struct {
 	Owner   string // "" for any
 	Parent  string // id of the parent; "" for any
 	Tags    []string
-	Meta    []Pair
-	States  []LeaseState // none: Alive, Draining and Held
+	Meta    []lease.Pair
+	States  []lease.State // none: Alive, Draining and Held
 	// Personal selects only the leases for which Lease.IsPersonal is true.
 	Personal bool
 	// Flapping selects the ids that flap at Now (cluster time), or those that do not.
@@ -34,7 +34,7 @@ type Query struct {
 // the work for one page is bounded. In a list of the present, Next has the query's prefix, service
 // and owner, and is personal if the query is.
 type Page struct {
-	Leases []Lease
+	Leases []lease.Lease
 	More   bool
 	Next   string
 }
@@ -57,25 +57,13 @@ func (s *State) Services(ns, after string, limit int) (list []ServiceCount) {
 		}
 		g := s.leases.Group(number)
 		list = append(list, ServiceCount{
-			Service: g.Service, Alive: int(g.ByState[Alive]), Draining: int(g.ByState[Draining]),
-			Held: int(g.ByState[Held]), Revision: g.Revision, Owners: s.owners.InGroup(number), Tickets: int(g.Tickets),
+			Service: g.Service, Alive: int(g.ByState[lease.Alive]), Draining: int(g.ByState[lease.Draining]),
+			Held: int(g.ByState[lease.Held]), Revision: g.Revision, Owners: s.owners.InGroup(number), Tickets: int(g.Tickets),
 		})
 		return true
 	})
 	return list
 }
-
-// NamespaceIgnoringCase returns the namespace with leases that has this name in any case,
-// or "". The exact spelling wins, then the first in byte order.
-func (s *State) NamespaceIgnoringCase(name string) string {
-	return s.leases.NamespaceIgnoringCase(name)
-}
-
-// IrregularServices returns the version of those service names of a namespace that have a capital
-// or a dot, for which DNS needs a directory. Names that only tickets use do not count. It is 0 if
-// there are none. No other version recurs in a process, even if the same names return, so a caller
-// may read the names later than their version.
-func (s *State) IrregularServices(ns string) uint64 { return s.leases.IrregularServices(ns) }
 
 // candidatesMax is how many leases are checked for one page.
 const candidatesMax = 20_000
@@ -103,32 +91,32 @@ func (q *Query) pageStart() (id string, beyond bool) {
 
 // smallestSet returns the set of that attribute of the query which the fewest leases have.
 // some is false if no lease has it, so that nothing can match.
-func (q *Query) smallestSet(t *leases.Table) (best leases.Set, some bool) {
-	best = t.SetOf(leases.ByNamespace, q.NS, "", "")
+func (q *Query) smallestSet(t *lease.Table) (best lease.Set, some bool) {
+	best = t.SetOf(lease.ByNamespace, q.NS, "", "")
 	least := t.Count(best)
-	consider := func(kind leases.Attribute, key, value string) {
+	consider := func(kind lease.Attribute, key, value string) {
 		set := t.SetOf(kind, q.NS, key, value)
 		if n := t.Count(set); n < least {
 			best, least = set, n
 		}
 	}
 	if q.Service != "" {
-		consider(leases.ByService, q.Service, "")
+		consider(lease.ByService, q.Service, "")
 	}
 	if q.Owner != "" {
-		consider(leases.ByOwner, q.Owner, "")
+		consider(lease.ByOwner, q.Owner, "")
 	}
 	if q.Parent != "" {
-		consider(leases.ByParent, q.Parent, "")
+		consider(lease.ByParent, q.Parent, "")
 	}
-	if len(q.States) > 0 && !slices.Contains(q.States, Alive) {
-		consider(leases.ByUnready, "", "")
+	if len(q.States) > 0 && !slices.Contains(q.States, lease.Alive) {
+		consider(lease.ByUnready, "", "")
 	}
 	for _, tag := range q.Tags {
-		consider(leases.ByTag, tag, "")
+		consider(lease.ByTag, tag, "")
 	}
 	for _, p := range q.Meta {
-		consider(leases.ByMeta, p.Key, p.Value)
+		consider(lease.ByMeta, p.Key, p.Value)
 	}
 	return best, least > 0
 }
@@ -149,7 +137,7 @@ type listing struct {
 }
 
 // visitPostings visits the leases of a set, beginning at the start of the page.
-func (l *listing) visitPostings(set leases.Set) {
+func (l *listing) visitPostings(set lease.Set) {
 	if wanted := l.query.Flapping; wanted != nil && *wanted && l.state.events.flaps == 0 {
 		return // no lease can match, which is the usual answer to dashboards
 	}
@@ -214,7 +202,7 @@ func (l *listing) countLease(id string) bool {
 
 // addCopy puts a copy of a lease on the page.
 func (l *listing) addCopy(slot uint32) {
-	l.page.Leases = append(l.page.Leases, l.state.leaseCopy(slot))
+	l.page.Leases = append(l.page.Leases, l.state.leases.Copy(slot))
 }
 
 func (l *listing) matches(slot uint32) bool {
@@ -226,19 +214,19 @@ func (l *listing) matches(slot uint32) bool {
 	if q.Personal && !e.IsPersonal() {
 		return false
 	}
-	if len(q.States) > 0 && !slices.Contains(q.States, LeaseState(e.State)) {
+	if len(q.States) > 0 && !slices.Contains(q.States, e.State) {
 		return false
 	}
-	if q.Owner != "" && !e.Packed.Details().Has(leases.ByOwner, q.Owner, "") || q.Parent != "" && !e.Packed.Details().Has(leases.ByParent, q.Parent, "") {
+	if q.Owner != "" && !e.Packed.Details().Has(lease.ByOwner, q.Owner, "") || q.Parent != "" && !e.Packed.Details().Has(lease.ByParent, q.Parent, "") {
 		return false
 	}
 	for _, tag := range q.Tags {
-		if !e.Packed.Details().Has(leases.ByTag, tag, "") {
+		if !e.Packed.Details().Has(lease.ByTag, tag, "") {
 			return false
 		}
 	}
 	for _, p := range q.Meta {
-		if !e.Packed.Details().Has(leases.ByMeta, p.Key, p.Value) {
+		if !e.Packed.Details().Has(lease.ByMeta, p.Key, p.Value) {
 			return false
 		}
 	}
@@ -256,7 +244,7 @@ func (l *listing) matches(slot uint32) bool {
 type Row struct {
 	NS, Service string
 	HeldReason  string // with Held
-	said        leases.Packed
+	said        lease.Packed
 	Epoch, Seq  uint64
 	Renewals    uint64
 	Missed      uint64
@@ -266,8 +254,8 @@ type Row struct {
 	RemainingMS int64  // by this node's judge; negative when it is past its TTL
 	TTL         uint32 // milliseconds
 	Port        uint16
-	State       LeaseState
-	Resumes     LeaseState // with Held: its state after a renewal
+	State       lease.State
+	Resumes     lease.State // with Held: its state after a renewal
 	Flapping    bool
 }
 
@@ -281,19 +269,19 @@ func (r *Row) ByTicket() bool { return r.said.ByTicket() }
 func (r *Row) Size() int { return len(r.said) }
 
 // Spec writes what the holder registered to spec, and reuses its slices.
-func (r *Row) Spec(spec *Spec) {
-	spec.unpack(r.said.Details())
+func (r *Row) Spec(spec *lease.Spec) {
+	spec.Unpack(r.said.Details())
 	spec.Service, spec.Port = r.Service, r.Port
 }
 
 // Lease returns the row as a Lease, without Slot.
-func (r *Row) Lease() (l Lease) {
+func (r *Row) Lease() (l lease.Lease) {
 	r.CopyTo(&l)
 	return l
 }
 
 // CopyTo is Lease for many rows: it writes the row to l, and reuses the slices of l.Spec.
-func (r *Row) CopyTo(l *Lease) {
+func (r *Row) CopyTo(l *lease.Lease) {
 	l.NS, l.ID, l.State, l.HeldReason, l.Resumes = r.NS, r.ID(), r.State, r.HeldReason, r.Resumes
 	l.Epoch, l.Seq, l.TTL, l.Revision = r.Epoch, r.Seq, r.TTL, r.Revision
 	l.GrantedAt, l.RenewedAt, l.Renewals, l.Missed = r.GrantedAt, r.RenewedAt, r.Renewals, r.Missed
@@ -327,9 +315,9 @@ func (s *State) fillRow(row *Row, slot uint32) {
 	g := s.leases.Group(l.Group)
 	row.NS, row.Service, row.said = g.NS(), g.Service, l.Packed
 	row.Epoch, row.Seq, row.Renewals, row.Missed, row.Revision = l.Epoch, l.Seq, l.Renewals, l.Missed(), l.Revision
-	row.GrantedAt, row.RenewedAt = l.Granted, s.renewedAt(l)
-	row.TTL, row.Port, row.State = l.TTL, l.Port, LeaseState(l.State)
-	if l.State == leases.Held {
-		row.HeldReason, row.Resumes = s.heldReason(l), LeaseState(l.Resumes())
+	row.GrantedAt, row.RenewedAt = l.Granted, s.leases.RenewedAt(l)
+	row.TTL, row.Port, row.State = l.TTL, l.Port, l.State
+	if l.State == lease.Held {
+		row.HeldReason, row.Resumes = s.leases.HeldReason(l), l.Resumes()
 	}
 }

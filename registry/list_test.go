@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -22,8 +23,8 @@ func TestReadersRunSideBySide(t *testing.T) {
 		readers.Go(func() {
 			page := b.r.List(Query{NS: "default", Tags: []string{"eu"}, Limit: 100})
 			for _, l := range page.Leases {
-				b.r.Lease("default", l.ID)
-				b.r.Holder(l.Epoch)
+				b.r.Leases().Get("default", l.ID)
+				b.r.Leases().Holder(l.Epoch)
 				b.r.Remaining(l.Slot, 0)
 			}
 			b.r.Services("default", "", 1000)
@@ -55,13 +56,13 @@ func TestPagesAreBoundedAndComplete(t *testing.T) {
 			e.Commands = append(e.Commands, g)
 		}
 		for j := 999; j < 1000; j++ {
-			e.Commands = append(e.Commands, &Patch{NS: "ns", ID: fmt.Sprintf("%06d", i+j), Epoch: uint64(i+i/1000+j) + 1, State: new(Draining)})
+			e.Commands = append(e.Commands, &Patch{NS: "ns", ID: fmt.Sprintf("%06d", i+j), Epoch: uint64(i+i/1000+j) + 1, State: new(lease.Draining)})
 		}
 		r.Apply(Position{Index: r.Index() + 1, Term: 1}, &e, 0)
 	}
 	var got []string
 	pages := 0
-	for q := (Query{NS: "ns", States: []LeaseState{Draining}, Limit: 10}); ; pages++ {
+	for q := (Query{NS: "ns", States: []lease.State{lease.Draining}, Limit: 10}); ; pages++ {
 		page := r.List(q)
 		for _, l := range page.Leases {
 			got = append(got, l.ID)
@@ -86,7 +87,7 @@ func BenchmarkList(b *testing.B) {
 	questions := map[string]Query{
 		"all":      {NS: "default"},
 		"service":  {NS: "default", Service: "web"},
-		"filtered": {NS: "default", Service: "web", Tags: []string{"eu"}, Meta: []Pair{{"zone", "a"}}},
+		"filtered": {NS: "default", Service: "web", Tags: []string{"eu"}, Meta: []lease.Pair{{Key: "zone", Value: "a"}}},
 	}
 	sizes(b, func(b *testing.B, l *loaded) {
 		for _, name := range []string{"all", "service", "filtered"} {
@@ -112,16 +113,16 @@ func BenchmarkList(b *testing.B) {
 // them, so fifty times as many leases are checked as are listed.
 func BenchmarkListRare(b *testing.B) {
 	sizes(b, func(b *testing.B, l *loaded) {
-		state := Draining
+		state := lease.Draining
 		for i := 0; i < len(l.epochs); i += 50 {
 			g := typicalGrant(i, 10_000)
-			held, _ := l.Lease(g.NS, g.ID)
+			held, _ := l.Leases().Get(g.NS, g.ID)
 			l.apply(&Patch{NS: g.NS, ID: g.ID, Epoch: held.Epoch, State: &state})
 			if i%50_000 == 0 {
 				l.flush()
 			}
 		}
-		q := Query{NS: "default", States: []LeaseState{Draining}, Limit: 100}
+		q := Query{NS: "default", States: []lease.State{lease.Draining}, Limit: 100}
 		b.ReportAllocs()
 		for b.Loop() {
 			page := l.List(q)
@@ -137,12 +138,12 @@ func BenchmarkLookup(b *testing.B) {
 	sizes(b, func(b *testing.B, l *loaded) {
 		ids := make([]string, 1024)
 		for i := range ids {
-			_, ids[i], _ = l.Holder(l.epochs[i*7919%len(l.epochs)])
+			_, ids[i], _ = l.Leases().Holder(l.epochs[i*7919%len(l.epochs)])
 		}
 		b.Run("by=id", func(b *testing.B) {
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
-				if _, ok := l.Lease("default", ids[i%len(ids)]); !ok {
+				if _, ok := l.Leases().Get("default", ids[i%len(ids)]); !ok {
 					b.Fatal("not found")
 				}
 			}
@@ -150,7 +151,7 @@ func BenchmarkLookup(b *testing.B) {
 		b.Run("by=epoch", func(b *testing.B) {
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
-				if _, _, ok := l.Holder(l.epochs[i*7919%len(l.epochs)]); !ok {
+				if _, _, ok := l.Leases().Holder(l.epochs[i*7919%len(l.epochs)]); !ok {
 					b.Fatal("not found")
 				}
 			}
@@ -178,7 +179,7 @@ func BenchmarkServices(b *testing.B) {
 		e := Entry{Wall: 1, Proposer: "n1"}
 		for j := range 1000 {
 			id := fmt.Sprintf("job-%08x", uint32(i+j)*2654435761)
-			e.Commands = append(e.Commands, &Grant{NS: "default", ID: id, TTL: 10_000, Spec: Spec{Service: id}})
+			e.Commands = append(e.Commands, &Grant{NS: "default", ID: id, TTL: 10_000, Spec: lease.Spec{Service: id}})
 		}
 		r.Apply(Position{Index: r.Index() + 1, Term: 1}, &e, 0)
 		r.Flush(func(record.Kind, []byte, []byte) {})
@@ -219,7 +220,7 @@ func BenchmarkListAt(b *testing.B) {
 }
 
 func (l *loaded) epochOf(g *Grant) uint64 {
-	held, _ := l.Lease(g.NS, g.ID)
+	held, _ := l.Leases().Get(g.NS, g.ID)
 	return held.Epoch
 }
 
@@ -227,7 +228,7 @@ func TestAListByStateReadsOnlyLeasesThatAreNotAlive(t *testing.T) {
 	w := newHoldBench(t)
 	wantRead := func(want uint32) {
 		t.Helper()
-		set, _ := (&Query{NS: "ns", States: []LeaseState{Draining, Held}}).smallestSet(&w.r.leases)
+		set, _ := (&Query{NS: "ns", States: []lease.State{lease.Draining, lease.Held}}).smallestSet(&w.r.leases)
 		if got := uint32(w.r.leases.Count(set)); got != want {
 			t.Errorf("it reads %d leases, want %d", got, want)
 		}
@@ -235,7 +236,7 @@ func TestAListByStateReadsOnlyLeasesThatAreNotAlive(t *testing.T) {
 	}
 	wantRead(0)
 	w.holdLeases("web", "a", "b")
-	w.entry(&Patch{NS: "ns", ID: "c", Epoch: w.epochs["c"], State: new(Draining)})
+	w.entry(&Patch{NS: "ns", ID: "c", Epoch: w.epochs["c"], State: new(lease.Draining)})
 	wantRead(3)
 	w.entry(&Renew{Beats: Beats{}.Append(w.epochs["a"], 1)})
 	w.entry(&Evict{NS: "ns", ID: "b"})
@@ -245,15 +246,15 @@ func TestAListByStateReadsOnlyLeasesThatAreNotAlive(t *testing.T) {
 func TestNamesWithCapitalsAreForgottenWithTheirLeases(t *testing.T) {
 	b := newBench(t)
 	for _, ns := range []string{"shop", "Shop", "SHOP"} {
-		b.entry(&Grant{NS: ns, ID: "a", TTL: 10_000, Spec: Spec{Service: "web"}})
+		b.entry(&Grant{NS: ns, ID: "a", TTL: 10_000, Spec: lease.Spec{Service: "web"}})
 	}
-	b.entry(&Grant{NS: "shop", ID: "b", TTL: 10_000, Spec: Spec{Service: "Web"}})
-	with := b.r.IrregularServices("shop")
-	if b.entry(&Evict{NS: "shop", ID: "b"}); with == 0 || b.r.IrregularServices("shop") != 0 {
-		t.Errorf("the version is %d with Web, and %d without", with, b.r.IrregularServices("shop"))
+	b.entry(&Grant{NS: "shop", ID: "b", TTL: 10_000, Spec: lease.Spec{Service: "Web"}})
+	with := b.r.Leases().IrregularServices("shop")
+	if b.entry(&Evict{NS: "shop", ID: "b"}); with == 0 || b.r.Leases().IrregularServices("shop") != 0 {
+		t.Errorf("the version is %d with Web, and %d without", with, b.r.Leases().IrregularServices("shop"))
 	}
 	for _, want := range []string{"SHOP", "Shop", "shop", ""} {
-		if got := b.r.NamespaceIgnoringCase("sHOP"); got != want {
+		if got := b.r.Leases().NamespaceIgnoringCase("sHOP"); got != want {
 			t.Errorf("found %q, want %q", got, want)
 		}
 		b.entry(&Evict{NS: want, ID: "a"})
@@ -265,7 +266,7 @@ func TestNamesWithCapitalsAreForgottenWithTheirLeases(t *testing.T) {
 func TestCursorStaysInsideServiceAndOwner(t *testing.T) {
 	const n = candidatesMax + 1000
 	r := NewReplica("n1")
-	grant := func(format string, count int, spec Spec) {
+	grant := func(format string, count int, spec lease.Spec) {
 		for i := 0; i < count; i += 1000 {
 			var e Entry
 			for j := range min(1000, count-i) {
@@ -275,12 +276,12 @@ func TestCursorStaysInsideServiceAndOwner(t *testing.T) {
 		}
 	}
 	r.Apply(Position{Index: 1, Term: 1}, &Entry{Commands: []Command{&SetRules{Level: core.LatestRules}}}, 0)
-	grant("device-%d", 1, Spec{Owner: "eve"})
-	device, _ := r.Lease("ns", "device-0")
-	eve := Parent{ID: device.ID, Epoch: device.Epoch}
-	grant("a-%06d", n+100, Spec{Service: "lobby", Owner: "eve", Parent: eve})
-	grant("private-%06d", n, Spec{Service: "staff", Tags: []string{"typing"}})
-	grant("z-%d", 3, Spec{Service: "lobby", Owner: "eve", Parent: eve, Tags: []string{"typing"}})
+	grant("device-%d", 1, lease.Spec{Owner: "eve"})
+	device, _ := r.Leases().Get("ns", "device-0")
+	eve := lease.Parent{ID: device.ID, Epoch: device.Epoch}
+	grant("a-%06d", n+100, lease.Spec{Service: "lobby", Owner: "eve", Parent: eve})
+	grant("private-%06d", n, lease.Spec{Service: "staff", Tags: []string{"typing"}})
+	grant("z-%d", 3, lease.Spec{Service: "lobby", Owner: "eve", Parent: eve, Tags: []string{"typing"}})
 	for _, q := range []Query{{Service: "lobby"}, {Owner: "eve"}, {Service: "lobby", Owner: "eve"}, {Service: "lobby", Prefix: "p"}} {
 		q.NS, q.Tags, q.Limit = "ns", []string{"typing"}, 10
 		var got []string

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/locks"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -74,10 +74,7 @@ func (s *State) loadNamed(rawKey []byte, r *reader) error {
 	if known, err := s.owners.Load(key, r.Reader); known {
 		return err
 	}
-	if known, err := s.holds.Load(key, r.Reader); known {
-		return err
-	}
-	if known, err := s.leases.LoadGroup(key, r.Reader); known {
+	if known, err := s.leases.LoadNamed(key, r.Reader); known {
 		return err
 	}
 	return s.loadTopicRecord(record.KindMeta, rawKey, r)
@@ -89,7 +86,6 @@ func (s *State) Loaded() error {
 	for _, step := range [...]func() error{
 		s.settleMeta,
 		s.settleLeases,
-		s.settleHolds,
 		func() error { return s.certificates.loaded(&s.leases) },
 		s.settleEvents,
 		s.settleTopics,
@@ -106,7 +102,7 @@ func (s *State) Loaded() error {
 }
 
 func (s *State) settleMeta() error {
-	records := s.leases.LoadedRecords() + s.holds.Len() + len(s.certificates.loading) + len(s.replay.events)
+	records := s.leases.LoadedRecords() + len(s.certificates.loading) + len(s.replay.events)
 	if !s.replay.meta && records > 0 {
 		return fmt.Errorf("the meta record is missing: %w", record.ErrInconsistent)
 	}
@@ -120,24 +116,12 @@ func (s *State) settleLeases() error {
 	if err := s.leases.Loaded(); err != nil {
 		return err
 	}
-	s.leases.Each(func(_ uint32, l *leases.Lease) { s.indexTies(l) })
-	return nil
-}
-
-func (s *State) settleHolds() error {
-	if err := s.holds.Loaded(); err != nil {
-		return err
-	}
-	for _, g := range s.leases.Groups() {
-		if g.Held > 0 && s.holds.Of(g.NS(), g.Service) == nil {
-			return fmt.Errorf("service %q has held leases but no hold: %w", g.Service, record.ErrInconsistent)
-		}
-	}
+	s.leases.Each(func(_ uint32, l *lease.Live) { s.indexOwner(l) })
 	return nil
 }
 
 func (s *State) loadLease(epoch uint64, r *reader) error {
-	v := leases.ReadRecord(&r.Reader)
+	v := lease.ReadRecord(&r.Reader)
 	var limit uint32
 	if r.Len() > 0 {
 		limit = locks.ReadLimit(&r.Reader)
@@ -212,7 +196,7 @@ func (s *State) replayEntry(at Position, e *Entry) Outcome {
 	s.replay.wall = nextWall(s.replay.rules, s.replay.wall, e.Wall)
 	s.entry.wall, s.entry.again = s.replay.wall, true
 	for i, c := range e.Commands {
-		s.entry.moment = leases.NewMoment(at.Index, i)
+		s.entry.moment = lease.NewMoment(at.Index, i)
 		switch c := c.(type) {
 		case nil, *Check:
 		case *SetRules:

@@ -104,8 +104,8 @@ func TestAnyStateRestarts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if again.Revision() != max(floor, r.Revision()+1) || again.Len() != r.Len()-r.locks.CountContenders() || again.Index() != at.Index {
-			t.Fatalf("revision %d of %d, %d leases of %d", again.Revision(), r.Revision(), again.Len(), r.Len())
+		if again.Revision() != max(floor, r.Revision()+1) || again.Leases().Len() != r.Leases().Len()-r.locks.CountContenders() || again.Index() != at.Index {
+			t.Fatalf("revision %d of %d, %d leases of %d", again.Revision(), r.Revision(), again.Leases().Len(), r.Leases().Len())
 		}
 		if err := audit(again.State); err != nil {
 			t.Fatal(err)
@@ -210,7 +210,7 @@ func TestRestartVoidsTheJudgements(t *testing.T) {
 	disk.renewals = b.r.Renewals()
 	expire := &Expire{Term: 1, Burials: []Burial{{Epoch: epoch}}}
 	for range 2 { // after the entry, and after another start of the process
-		if r, _ := b.applyOne(expire); r.Code != core.WrongTerm || b.r.Len() != 1 {
+		if r, _ := b.applyOne(expire); r.Code != core.WrongTerm || b.r.Leases().Len() != 1 {
 			t.Fatalf("an old judgement: %+v", r)
 		}
 		if r, _ := b.applyOne(&Hold{Term: 1, NS: "ns", MaxMS: 1, RestMS: 1, Burials: expire.Burials}); r.Code != core.WrongTerm {

@@ -3,6 +3,7 @@ package registry
 import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/locks"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // LockName returns the lock for which an id can contend: the id up to its last colon.
@@ -14,9 +15,9 @@ type LockStatus struct {
 	// Version differs whenever the rest does, renewals aside, and is the same on every replica.
 	// It is 0 for a free lock, and below 2^53.
 	Version uint64
-	Holders []Lease // by epoch
-	Waiters []Lease // the first ones, by epoch
-	Waiting int     // all waiters
+	Holders []lease.Lease // by epoch
+	Waiters []lease.Lease // the first ones, by epoch
+	Waiting int           // all waiters
 	Blocked []BlockedSlot
 }
 
@@ -31,9 +32,9 @@ type BlockedSlot struct {
 func (s *State) Lock(ns, name string, waiters int) LockStatus {
 	l := s.locks.Find(ns, name)
 	status := LockStatus{Name: name, Version: l.Version(), Waiting: l.Waiting()}
-	lease := func(c *locks.Contender) Lease {
+	lease := func(c *locks.Contender) lease.Lease {
 		slot, _ := s.leases.FindEpoch(c.Epoch)
-		return s.leaseCopy(slot)
+		return s.leases.Copy(slot)
 	}
 	for _, c := range l.Holders {
 		status.Holders = append(status.Holders, lease(c))
@@ -68,7 +69,7 @@ func (s *State) Locks(ns, after string, yield func(LockSummary) bool) {
 		}
 		summary := LockSummary{Name: l.ID, Version: l.Version(), Waiting: l.Waiting(), Blocked: len(l.Blocked)}
 		for _, c := range l.Holders {
-			_, id, _ := s.Holder(c.Epoch)
+			_, id, _ := s.leases.Holder(c.Epoch)
 			summary.Holders = append(summary.Holders, id)
 		}
 		return yield(summary)

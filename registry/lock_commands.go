@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/locks"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -40,7 +41,7 @@ func (*Contend) decode(r *reader, _ commandKind) Command {
 
 func (c *Contend) apply(s *State) Result {
 	g := c.Grant
-	g.IfAbsent, g.Spec.Service, g.Spec.Parent, g.Spec.OnClose = true, "", Parent{}, OnClose{}
+	g.IfAbsent, g.Spec.Service, g.Spec.Parent, g.Spec.OnClose = true, "", lease.Parent{}, lease.OnClose{}
 	g.Spec.Contends = s.core.Rules >= core.ContenderRules
 	l, limit := s.locks.Find(g.NS, LockName(g.ID)), min(max(c.Limit, 1), MaxLockLimit)
 	if slot, alive := s.leases.FindID(g.NS, g.ID); c.Try && !alive && !l.HasFreeSlot(limit) {
@@ -73,14 +74,14 @@ func (s *State) markContender(epoch uint64) {
 
 // endContender takes a lease that has ended out of its lock, if it has one. A holder has
 // stopped working if it released the lock itself, or if its TTL has passed.
-func (s *State) endContender(ended *Certificate) {
+func (s *State) endContender(ended *lease.EndRecord) {
 	c := s.locks.Contender(ended.Epoch)
 	if c == nil {
 		return
 	}
-	stopped := ended.Cause == CauseExpired || ended.Cause == CauseLeft && !s.entry.inTxn
+	stopped := ended.Cause == lease.CauseExpired || ended.Cause == lease.CauseLeft && !s.entry.inTxn
 	s.locks.Leave(c, ended.ID, ended.TTL, stopped)
 }
 
 // blockingTime returns for how many milliseconds a holder with that TTL blocks its slot.
-func blockingTime(ttl uint32) uint64 { return uint64(ttl) + uint64(margin(ttl)) }
+func blockingTime(ttl uint32) uint64 { return uint64(ttl) + uint64(lease.MarginMS(ttl)) }

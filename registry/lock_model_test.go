@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // modelSlot is a contender or a blocked slot. The model keeps no queues: it computes them.
@@ -69,9 +70,9 @@ func (m *model) contend(c *Contend) answer {
 }
 
 // endContender takes a lease out of its lock, if it has one.
-func (m *model) endContender(l *modelLease, cause Cause) {
+func (m *model) endContender(l *modelLease, cause lease.Cause) {
 	holders, _, _, _ := m.lock(core.Identity{NS: l.NS, ID: l.ID}, 1)
-	if c := m.contenders[l.Epoch]; slices.Contains(holders, l.Epoch) && cause != CauseLeft && cause != CauseExpired {
+	if c := m.contenders[l.Epoch]; slices.Contains(holders, l.Epoch) && cause != lease.CauseLeft && cause != lease.CauseExpired {
 		c.until = m.time + uint64(l.TTL+min(100, l.TTL/10))
 		m.blocked = append(m.blocked, c)
 	}
@@ -100,7 +101,7 @@ func compareLock(t *rapid.T, s *State, m *model) {
 	who := core.Identity{NS: someNS.Draw(t, "lock ns"), ID: someID.Draw(t, "lock id")}
 	l := s.Lock(who.NS, LockName(who.ID), 100)
 	var got [3][]uint64
-	for i, leases := range [][]Lease{l.Holders, l.Waiters} {
+	for i, leases := range [][]lease.Lease{l.Holders, l.Waiters} {
 		for _, lease := range leases {
 			got[i] = append(got[i], lease.Epoch)
 		}

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func newLockBench(t testing.TB) *bench { return newBenchAt(t, &SetRules{Level: core.LockRules}) }
@@ -25,7 +26,7 @@ func (b *bench) contend(limit uint32, suffixes ...string) uint64 {
 	for _, suffix := range suffixes {
 		b.wantCode(core.OK, newContend(suffix, limit))
 	}
-	first, _ := b.r.Lease("ns", "job:"+suffixes[0])
+	first, _ := b.r.Leases().Get("ns", "job:"+suffixes[0])
 	return first.Epoch
 }
 
@@ -44,7 +45,7 @@ func (b *bench) wantLock(want string) {
 	b.check()
 	l := b.r.Lock("ns", "job", 100)
 	var got []string
-	for _, leases := range [][]Lease{l.Holders, l.Waiters} {
+	for _, leases := range [][]lease.Lease{l.Holders, l.Waiters} {
 		for _, lease := range leases {
 			got = append(got, lease.ID)
 		}
@@ -128,7 +129,7 @@ func TestRestoreEndsContendersAndBlocksTheirSlots(t *testing.T) {
 	b.entry(slow, &Evict{NS: "ns", ID: "job:b"})
 	d := b.saved()
 	b.restart(d, Restoration{ClusterID: "c"})
-	if r := b.beat(first+2, 1); r.Code != core.NotFound || b.r.Len() > 0 {
+	if r := b.beat(first+2, 1); r.Code != core.NotFound || b.r.Leases().Len() > 0 {
 		t.Errorf("a contender came back: %+v", r)
 	}
 	b.contend(2, "new")
@@ -280,7 +281,7 @@ func checkWorking(rt *rapid.T, working map[uint64]lockUser, now uint64) {
 }
 
 func sameLock(a, b LockStatus) bool {
-	same := func(x, y Lease) bool { x.Slot = y.Slot; return reflect.DeepEqual(x, y) }
+	same := func(x, y lease.Lease) bool { x.Slot = y.Slot; return reflect.DeepEqual(x, y) }
 	return slices.EqualFunc(a.Holders, b.Holders, same) && slices.EqualFunc(a.Waiters, b.Waiters, same) && slices.Equal(a.Blocked, b.Blocked)
 }
 
@@ -288,7 +289,7 @@ func drawLockCommand(t *rapid.T, s *State) Command {
 	c := newContend(rapid.SampledFrom([]string{"a", "b", "c", "d", "e"}).Draw(t, "suffix"), rapid.Uint32Range(1, 3).Draw(t, "limit"))
 	c.Grant.TTL, c.Try = rapid.Uint32Range(500, 6000).Draw(t, "ttl"), rapid.IntRange(0, 3).Draw(t, "try") == 0
 	id := c.Grant.ID
-	l, alive := s.Lease("ns", id)
+	l, alive := s.Leases().Get("ns", id)
 	if ended, _ := s.Certificate("ns", id); !alive {
 		l.Epoch = ended.Epoch
 	}

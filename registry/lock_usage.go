@@ -18,7 +18,7 @@ func (s *State) LockUsage(name core.Identity, holders int) LockUsage {
 	l := s.locks.Find(name.NS, name.ID)
 	u := LockUsage{Holders: len(l.Holders), Waiters: l.Waiting(), Blocked: len(l.Blocked), Regular: l.IsRegular()}
 	for _, c := range l.Holders[:min(holders, len(l.Holders))] {
-		_, id, _ := s.Holder(c.Epoch)
+		_, id, _ := s.leases.Holder(c.Epoch)
 		u.FirstHolders = append(u.FirstHolders, id)
 	}
 	return u

@@ -138,7 +138,7 @@ func (s *State) checkEpoch(ns, id string, epoch uint64) (Result, bool) {
 		return s.unchangedResult(core.NotFound), true
 	}
 	r := s.unchangedResult(core.Ended)
-	r.Certificate = &c.Certificate
+	r.EndRecord = &c.EndRecord
 	return r, true
 }
 

@@ -254,7 +254,7 @@ func TestOnlyTheHolderAcksWithAnEpoch(t *testing.T) {
 	}
 	b.applyOne(&Leave{NS: "ns", ID: "m", Epoch: live})
 	for epoch, of := range map[uint64]uint64{old: old, live: live, other: live, 999: live} {
-		if r, _ := b.applyOne(&Ack{NS: "ns", ID: "m", Epoch: epoch, UpTo: 2}); r.Code != core.Ended || r.Certificate.Epoch != of {
+		if r, _ := b.applyOne(&Ack{NS: "ns", ID: "m", Epoch: epoch, UpTo: 2}); r.Code != core.Ended || r.EndRecord.Epoch != of {
 			t.Errorf("epoch %d after it left: %+v", epoch, r)
 		}
 	}

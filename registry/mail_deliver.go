@@ -92,5 +92,5 @@ func (c *Deliver) apply(s *State) Result {
 // a gateway may wait for each ack before it sends the next.
 func (s *State) IsCrowdAck(c *Ack) bool {
 	slot, alive := s.leases.FindID(c.NS, c.ID)
-	return alive && s.mail.SharesOnlyMessage(c.NS, c.ID) && s.leases.At(slot).Ties().OnClose.Leaves
+	return alive && s.mail.SharesOnlyMessage(c.NS, c.ID) && s.leases.At(slot).Relations().OnClose.Leaves
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -20,7 +21,7 @@ func newOwnerMail(t testing.TB) ownerMail {
 }
 
 func deviceGrant(id, owner string) *Grant {
-	return &Grant{NS: "ns", ID: id, TTL: 10_000, Spec: Spec{Owner: owner}}
+	return &Grant{NS: "ns", ID: id, TTL: 10_000, Spec: lease.Spec{Owner: owner}}
 }
 
 func toOwner(owner string, n int) *Deliver {
@@ -58,7 +59,7 @@ func (b ownerMail) deliver(c *Deliver, recipients, skipped int) Result {
 
 func (b ownerMail) join(id string, device Result) {
 	b.t.Helper()
-	b.expect(core.OK, &Grant{NS: "ns", ID: id, Spec: Spec{Service: "room", Parent: Parent{ID: device.Lease.ID, Epoch: device.Lease.Epoch}}})
+	b.expect(core.OK, &Grant{NS: "ns", ID: id, Spec: lease.Spec{Service: "room", Parent: lease.Parent{ID: device.Lease.ID, Epoch: device.Lease.Epoch}}})
 }
 
 func (b ownerMail) acknowledge(id string, numbers ...int) {
@@ -192,7 +193,7 @@ func TestRoomReachesEachMailboxOnce(t *testing.T) {
 	b.join("tab.1", tab)
 	b.join("tab.2", tab)
 	b.expect(core.OK, deviceGrant("elsewhere", "ann"))
-	b.expect(core.OK, &Grant{NS: "ns", ID: "bot", TTL: 10_000, Spec: Spec{Service: "room"}})
+	b.expect(core.OK, &Grant{NS: "ns", ID: "bot", TTL: 10_000, Spec: lease.Spec{Service: "room"}})
 	b.join("m.1", b.expect(core.OK, deviceGrant("m", "bob")))
 	b.send(newSend(7))
 	b.deliver(toRoom(1), 2, 1)
@@ -218,7 +219,7 @@ func TestFullDeviceGetsWhatWaitsOnceItAcknowledges(t *testing.T) {
 func (b ownerMail) fillRoom(n int, ownerOf func(i int) string) {
 	var grants []Command
 	for i := range n {
-		grants = append(grants, &Grant{NS: "ns", ID: fmt.Sprint("m", b.r.Len()+i), TTL: 10_000, Spec: Spec{Service: "room", Owner: ownerOf(i)}})
+		grants = append(grants, &Grant{NS: "ns", ID: fmt.Sprint("m", b.r.Leases().Len()+i), TTL: 10_000, Spec: lease.Spec{Service: "room", Owner: ownerOf(i)}})
 	}
 	b.entry(grants...)
 }

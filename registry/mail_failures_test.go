@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const hourMS = 3_600_000
@@ -53,7 +54,7 @@ func (b ownerMail) fail(id string, n int) {
 
 func (b ownerMail) stop(id string) {
 	b.t.Helper()
-	l, _ := b.r.Lease("ns", id)
+	l, _ := b.r.Leases().Get("ns", id)
 	b.expect(core.OK, &Leave{NS: "ns", ID: id, Epoch: l.Epoch})
 }
 
@@ -129,7 +130,7 @@ func TestOnlySomeFailuresHoldBack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newReliableMail(t, MailLimits{})
-			b.expect(core.OK, &Grant{NS: "ns", ID: "valve", TTL: 10_000, Spec: Spec{Owner: "valve", Service: "valves"}})
+			b.expect(core.OK, &Grant{NS: "ns", ID: "valve", TTL: 10_000, Spec: lease.Spec{Owner: "valve", Service: "valves"}})
 			b.wantCode(core.OK, tt.first, toID("valve", 2))
 
 			for range 10 {
@@ -290,7 +291,7 @@ func TestCommandForAnOfflineDeviceDiesBehindItsFailure(t *testing.T) {
 
 func TestFailedMessageToAServiceOutlivesTheLease(t *testing.T) {
 	b := newReliableMail(t, MailLimits{})
-	worker := &Grant{NS: "ns", ID: "worker", TTL: 10_000, Spec: Spec{Service: "room"}}
+	worker := &Grant{NS: "ns", ID: "worker", TTL: 10_000, Spec: lease.Spec{Service: "room"}}
 	b.wantCode(core.OK, worker, toRoom(1), toRoom(2))
 	b.fail("worker", 1)
 	b.stop("worker")
@@ -303,7 +304,7 @@ func TestFailedMessageToAServiceOutlivesTheLease(t *testing.T) {
 
 func TestFailedMailOfAProgramWithAnOwnerDoesNotExpireUnseen(t *testing.T) {
 	b := newReliableMail(t, MailLimits{})
-	b.expect(core.OK, &Grant{NS: "ns", ID: "printer", TTL: 10_000, Spec: Spec{Owner: "shop", Port: 631}})
+	b.expect(core.OK, &Grant{NS: "ns", ID: "printer", TTL: 10_000, Spec: lease.Spec{Owner: "shop", Port: 631}})
 	b.wantCode(core.OK, toOwner("shop", 1), toOwner("shop", 2))
 	b.fail("printer", 1)
 	b.stop("printer")
@@ -455,7 +456,7 @@ func TestDeviceRunsItsCommandsInOrder(t *testing.T) {
 		// next returns the command that the device runs now, or 0.
 		next := func() int {
 			page := b.r.TimelyMessages("ns", "valve", 0, 1, b.r.core.ClusterMS)
-			if _, online := b.r.Lease("ns", "valve"); !online || len(page.Messages) == 0 {
+			if _, online := b.r.Leases().Get("ns", "valve"); !online || len(page.Messages) == 0 {
 				return 0
 			}
 

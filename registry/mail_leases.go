@@ -3,35 +3,26 @@ package registry
 import (
 	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/leases"
-	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // mailView is what package mail sees of the state. It implements mail.Leases and mail.Quotas.
 type mailView struct{ state *State }
 
-func (v mailView) Find(ns, id string) (uint32, bool) { return v.state.leases.FindID(ns, id) }
-func (v mailView) ID(slot uint32) string             { return v.state.leases.At(slot).ID() }
-func (v mailView) Link(slot uint32) *mail.Link       { return &v.state.leases.At(slot).Box }
+func (v mailView) Find(ns, id string) (uint32, bool)   { return v.state.leases.FindID(ns, id) }
+func (v mailView) ID(slot uint32) string               { return v.state.leases.At(slot).ID() }
+func (v mailView) Link(slot uint32) *lease.MailboxLink { return &v.state.leases.At(slot).Box }
 
 func (v mailView) DeviceOwner(slot uint32) string {
-	if ties := v.state.leases.At(slot).Ties(); ties.IsDevice() {
+	if ties := v.state.leases.At(slot).Relations(); ties.IsDevice() {
 		return ties.Owner
-	}
-	return ""
-}
-
-// deviceOwner returns the owner if the lease is a device, and otherwise "".
-func (s *Spec) deviceOwner() string {
-	if s.IsDevice() {
-		return s.Owner
 	}
 	return ""
 }
 
 func (v mailView) TicketOwner(slot uint32) (string, bool) {
 	if l := v.state.leases.At(slot); l.ByTicket() {
-		return l.Ties().Owner, true
+		return l.Relations().Owner, true
 	}
 	return "", false
 }
@@ -40,7 +31,7 @@ func (v mailView) IsPersonal(slot uint32) bool { return v.state.leases.At(slot).
 
 func (v mailView) WasPersonal(ns, id string) bool {
 	ended := v.state.certificates.newest(ns, id)
-	return ended != nil && leases.IsPersonal(id, ended.details.Ties().Owner, ended.port)
+	return ended != nil && lease.IsPersonal(id, ended.Details.Relations().Owner, ended.Port)
 }
 
 // IsPerson goes by the devices of an owner, or else by its last sighting. It cannot use
@@ -94,7 +85,7 @@ func (v mailView) Members(ns, service, sender string) (slots []uint32, scanned i
 	}
 
 	people, seen, owners := count.Owners, make(map[uint32]bool, count.Leases), make(map[string]bool)
-	s.leases.Visit(s.leases.SetOf(leases.ByService, ns, service, ""), "", false, func(slot uint32, _ string) bool {
+	s.leases.Visit(s.leases.SetOf(lease.ByService, ns, service, ""), "", false, func(slot uint32, _ string) bool {
 		l := s.leases.At(slot)
 		if l.Group != group { // another attribute with the same hash
 			return true
@@ -103,7 +94,7 @@ func (v mailView) Members(ns, service, sender string) (slots []uint32, scanned i
 			return true
 		}
 
-		ties, alive := l.Ties(), true
+		ties, alive := l.Relations(), true
 		if ties.Owner != "" && !ties.IsDevice() {
 			slot, alive = s.leases.FindEpoch(ties.Parent.Epoch)
 		}

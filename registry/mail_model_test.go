@@ -12,6 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -663,7 +664,7 @@ func TestMailIsTheModel(t *testing.T) {
 		s.apply(Position{1, 1}, &Entry{Commands: []Command{&SetRules{Level: rules}, &Serve{Term: 1, Retention: Retention{Mail: limits}}}})
 		m := &mailModel{rules: rules, limits: MailLimits(mail.Limits(limits).WithDefaults()), boxes: make(map[core.Identity]*modelBox), gaps: make(map[core.Identity]modelGap)}
 		for _, who := range modelRoom {
-			s.apply(Position{s.core.Index + 1, 1}, &Entry{Commands: []Command{&Grant{NS: who.NS, ID: who.ID, TTL: 10_000, Spec: Spec{Service: "room"}}}})
+			s.apply(Position{s.core.Index + 1, 1}, &Entry{Commands: []Command{&Grant{NS: who.NS, ID: who.ID, TTL: 10_000, Spec: lease.Spec{Service: "room"}}}})
 			m.revision++
 		}
 		for range rapid.IntRange(1, 40).Draw(t, "entries") {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 var someSender = rapid.SampledFrom([]string{"", "", "", "owner:ann", "owner:ann", "token:t"})
@@ -47,7 +48,7 @@ func sentBy(sender string, c *Deliver) *Deliver {
 func (b ownerMail) enter(owner string, ids ...string) {
 	b.t.Helper()
 	for _, id := range ids {
-		b.expect(core.OK, &Grant{NS: "ns", ID: id, TTL: 10_000, Spec: Spec{Owner: owner, Service: "room"}})
+		b.expect(core.OK, &Grant{NS: "ns", ID: id, TTL: 10_000, Spec: lease.Spec{Owner: owner, Service: "room"}})
 	}
 }
 
@@ -276,7 +277,7 @@ func TestDeleteMailSelects(t *testing.T) {
 func crowdedBench(t *testing.T) (b ownerMail, copies int) {
 	b = newSenderMail(t, 1<<20)
 	for i := range MaxRecipients {
-		b.entry(&Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 10_000, Spec: Spec{Service: "room"}})
+		b.entry(&Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 10_000, Spec: lease.Spec{Service: "room"}})
 	}
 	for ; copies <= deliverSteps+MaxDeleted; copies += MaxRecipients {
 		b.entry(sentBy("owner:ann", toRoom(copies+1)))

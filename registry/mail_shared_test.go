@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -28,14 +29,14 @@ func drawDeviceCommand(t *rapid.T, s *State) Command {
 	id := someID.Draw(t, "id")
 	switch rapid.IntRange(0, 9).Draw(t, "command") {
 	case 0, 1, 2:
-		return &Grant{NS: "a", ID: id, TTL: 1000, Spec: Spec{Owner: someRecipient.Draw(t, "owner"), Service: someService.Draw(t, "service")}}
+		return &Grant{NS: "a", ID: id, TTL: 1000, Spec: lease.Spec{Owner: someRecipient.Draw(t, "owner"), Service: someService.Draw(t, "service")}}
 	case 3, 4, 5:
 		return drawDeliver(t)
 	case 6:
 		return &Evict{NS: "a", ID: id}
 	case 7:
-		device, _ := s.Lease("a", id)
-		return &Grant{NS: "a", ID: id + ".1", Spec: Spec{Service: "web", Parent: Parent{ID: id, Epoch: max(1, device.Epoch)}}}
+		device, _ := s.Leases().Get("a", id)
+		return &Grant{NS: "a", ID: id + ".1", Spec: lease.Spec{Service: "web", Parent: lease.Parent{ID: id, Epoch: max(1, device.Epoch)}}}
 	}
 	return drawMailCommand(t, 0)
 }
@@ -83,7 +84,7 @@ func TestDevicesGetTheMailOfTheirOwner(t *testing.T) {
 
 func checkDevices(t *rapid.T, d *disk, s *State, complete bool) {
 	for _, id := range []string{"x", "y", "z", "zz"} {
-		l, alive := s.Lease("a", id)
+		l, alive := s.Leases().Get("a", id)
 		for _, m := range slices.Concat(s.Messages("a", id, 0, 100, 1<<62).Messages, s.DeadLetters("a", id, 0, 100)) {
 			body, err := DecodeBody(d.record(s, record.KindBody, m.Key))
 			if err != nil || body.Owner != "" && body.Owner != l.Spec.Owner || body.Service != "" && !alive {

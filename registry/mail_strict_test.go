@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func drawStrict(t *rapid.T) bool { return rapid.IntRange(0, 3).Draw(t, "strict") == 3 }
@@ -116,7 +117,7 @@ func TestMailboxRecordsLostRoomMessages(t *testing.T) {
 	for _, name := range []string{"a", "b", "c", "d", "e"} {
 		c := toRoom(7)
 		c.Service = name
-		many = append(many, &Grant{NS: "ns", ID: name, Spec: Spec{Service: name, Parent: Parent{ID: "m", Epoch: device.Lease.Epoch}}}, c)
+		many = append(many, &Grant{NS: "ns", ID: name, Spec: lease.Spec{Service: name, Parent: lease.Parent{ID: "m", Epoch: device.Lease.Epoch}}}, c)
 	}
 	misses([]string{"", "c", "d", "e"}, many...)
 }
@@ -124,7 +125,7 @@ func TestMailboxRecordsLostRoomMessages(t *testing.T) {
 func TestOnlyAcksThatHoldNothingUpWaitForTheCrowd(t *testing.T) {
 	b := newStrictMail(t, MailLimits{})
 	for i := range 100 {
-		b.entry(&Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 10_000, Spec: Spec{Service: "room", OnClose: OnClose{Leaves: i == 0}}})
+		b.entry(&Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 10_000, Spec: lease.Spec{Service: "room", OnClose: lease.OnClose{Leaves: i == 0}}})
 	}
 	for i, step := range []struct {
 		command Command

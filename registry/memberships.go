@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // These limits are part of the rules. They bound the work for clients that merge leases themselves
@@ -18,21 +19,21 @@ const (
 // member names a person in a room.
 type member struct{ ns, room, owner string }
 
-func memberOf(l *Lease) member { return member{l.NS, l.Spec.Service, l.Spec.Owner} }
+func memberOf(l *lease.Lease) member { return member{l.NS, l.Spec.Service, l.Spec.Owner} }
 
 // isTab reports whether a lease is a client's membership of a room, rather than a service's instance that has an owner.
-func isTab(l *Lease) bool { return l.Spec.Parent.SameOwner || writesOf(l).seq != 0 }
+func isTab(l *lease.Lease) bool { return l.Spec.Parent.SameOwner || writesOf(l).seq != 0 }
 
 // memberships records the order in which the devices of a person write their meta in a room.
 type memberships struct{ s *State }
 
-func (m memberships) covers(spec *Spec) bool {
+func (m memberships) covers(spec *lease.Spec) bool {
 	return spec.Owner != "" && spec.Service != "" && m.s.core.Rules >= core.MetaOrderRules
 }
 
 // leasesOf returns the leases of a member, without the one whose epoch is except; 0 leaves out none.
 // complete is false if the member has more than maxSiblings.
-func (m memberships) leasesOf(who member, except uint64) (found []Lease, complete bool) {
+func (m memberships) leasesOf(who member, except uint64) (found []lease.Lease, complete bool) {
 	s := m.s
 	group, exists := s.leases.FindGroup(who.ns, who.room)
 	o := s.owners.Find(who.ns, who.owner)
@@ -44,7 +45,7 @@ func (m memberships) leasesOf(who member, except uint64) (found []Lease, complet
 	}
 	for _, slot := range s.leasesOf(o) {
 		if l := s.leases.At(slot); l.Group == group && l.Epoch != except && (l.IsPersonal() || s.core.Rules < core.RoomRules) {
-			found = append(found, s.leaseCopy(slot))
+			found = append(found, s.leases.Copy(slot))
 		}
 	}
 	return found, true
@@ -55,8 +56,8 @@ func (m memberships) grant(c *Grant, epoch uint64) {
 	if !m.covers(&c.Spec) || len(c.Spec.Meta) == 0 {
 		return
 	}
-	l := Lease{NS: c.NS, Spec: c.Spec, Epoch: epoch, GrantedAt: m.s.core.Wall}
-	var others []Lease
+	l := lease.Lease{NS: c.NS, Spec: c.Spec, Epoch: epoch, GrantedAt: m.s.core.Wall}
+	var others []lease.Lease
 	if c.Written != nil || c.Spec.Parent.SameOwner {
 		others, _ = m.leasesOf(memberOf(&l), 0)
 	}
@@ -67,7 +68,7 @@ func (m memberships) grant(c *Grant, epoch uint64) {
 }
 
 // write stores the time of each key in a lease's meta. The keys in kept retain their times, and the others get new ones.
-func (m memberships) write(l *Lease, kept metaWrites, others []Lease, when *Written, revision uint64) {
+func (m memberships) write(l *lease.Lease, kept metaWrites, others []lease.Lease, when *Written, revision uint64) {
 	now, latest := m.s.core.Wall, latestOf(others)
 	w := metaWrites{seq: kept.seq, wall: now}
 	if when != nil {
@@ -89,9 +90,9 @@ func (m memberships) write(l *Lease, kept metaWrites, others []Lease, when *Writ
 
 // patch records the writes of a Patch in the patched lease, with the next revision. It reports whether
 // watchers need an event, which they also do if only the merged meta changes.
-func (m memberships) patch(c *Patch, before, after *Lease) (visible bool) {
+func (m memberships) patch(c *Patch, before, after *lease.Lease) (visible bool) {
 	if !m.covers(&before.Spec) {
-		return !sameLease(before, after)
+		return !lease.SameContent(before, after)
 	}
 	var when *Written
 	if c.Person != nil {
@@ -100,13 +101,13 @@ func (m memberships) patch(c *Patch, before, after *Lease) (visible bool) {
 	kept := writesOf(before)
 	if when != nil && when.Seq < kept.seq {
 		after.Spec.Meta = before.Spec.Meta
-		return !sameLease(before, after)
+		return !lease.SameContent(before, after)
 	}
-	if when == nil && !isTab(before) && sameLease(before, after) {
+	if when == nil && !isTab(before) && lease.SameContent(before, after) {
 		return false
 	}
-	kept.keys = slices.DeleteFunc(kept.keys, func(k metaWrite) bool { return c.Meta != nil || c.Merge != nil && c.Merge.names(k.Key) })
-	others, complete := []Lease(nil), true
+	kept.keys = slices.DeleteFunc(kept.keys, func(k metaWrite) bool { return c.Meta != nil || c.Merge != nil && c.Merge.Names(k.Key) })
+	others, complete := []lease.Lease(nil), true
 	if when != nil || isTab(before) {
 		others, complete = m.leasesOf(memberOf(before), before.Epoch)
 	}
@@ -117,8 +118,8 @@ func (m memberships) patch(c *Patch, before, after *Lease) (visible bool) {
 		m.markChanged(before)
 	}
 	shown := *after
-	shown.Spec.Person.writes = before.Spec.Person.writes
-	visible = !sameLease(before, &shown) || !complete && when != nil ||
+	shown.Spec.Person.Writes = before.Spec.Person.Writes
+	visible = !lease.SameContent(before, &shown) || !complete && when != nil ||
 		!maps.Equal(MergeMeta(append(others, *before)), MergeMeta(append(others, *after)))
 	if !visible && when == nil {
 		*after = *before
@@ -127,7 +128,7 @@ func (m memberships) patch(c *Patch, before, after *Lease) (visible bool) {
 }
 
 // markChanged notes that the other leases of the same member may show outdated values.
-func (m memberships) markChanged(l *Lease) {
+func (m memberships) markChanged(l *lease.Lease) {
 	if m.covers(&l.Spec) && len(l.Spec.Meta) > 0 && isTab(l) {
 		m.s.entry.changedMembers = append(m.s.entry.changedMembers, memberOf(l))
 	}
@@ -147,7 +148,7 @@ func (m memberships) endEntry() {
 
 func (m memberships) resync(who member) {
 	all, _ := m.leasesOf(who, 0)
-	slices.SortFunc(all, func(a, b Lease) int { return cmp.Compare(b.Revision, a.Revision) })
+	slices.SortFunc(all, func(a, b lease.Lease) int { return cmp.Compare(b.Revision, a.Revision) })
 	latest, left := latestOf(all), maxResynced
 	for _, before := range all {
 		after, w := before, writesOf(&before)
@@ -155,7 +156,7 @@ func (m memberships) resync(who member) {
 			left--
 			m.s.core.NextRevision()
 			m.s.rewriteLease(before.Slot, &after)
-			m.s.emitEvent(EventUpdated, &before, new(m.s.leaseCopy(before.Slot)), nil)
+			m.s.emitEvent(EventUpdated, &before, new(m.s.leases.Copy(before.Slot)), nil)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // The script says which write of each key is the latest. MergeMeta must agree, and so must clients that
@@ -30,17 +31,17 @@ func TestLatestWriteOfEachKeyWins(t *testing.T) {
 				value: rapid.SampledFrom([]string{"1", "2", ""}).Draw(rt, "value"), at: int64(10 + step - rapid.SampledFrom([]int{0, 0, 5}).Draw(rt, "age")),
 			}
 			when := &Written{Seq: uint64(step + 2), Keys: []WrittenKey{{w.key, w.at}}}
-			patch := &Patch{NS: "ns", ID: w.tab, Epoch: epochs[w.tab], Merge: &MetaMerge{Set: []Pair{{w.key, w.value}}}, Person: &PersonPatch{Written: when}}
+			patch := &Patch{NS: "ns", ID: w.tab, Epoch: epochs[w.tab], Merge: &lease.MetaMerge{Set: []lease.Pair{{Key: w.key, Value: w.value}}}, Person: &PersonPatch{Written: when}}
 			overwritten := func(old write) bool { return old.tab == w.tab && old.key == w.key }
 			var c Command = patch
 			switch action := rapid.SampledFrom([]string{"set", "set", "set", "remove", "late", "profile", "close"}).Draw(rt, "action"); {
 			case epochs[w.tab] == 0:
-				c = &Grant{NS: "ns", ID: w.tab, TTL: 1000, Spec: Spec{Owner: "ann", Service: "doc", Meta: patch.Merge.Set}, Written: when}
+				c = &Grant{NS: "ns", ID: w.tab, TTL: 1000, Spec: lease.Spec{Owner: "ann", Service: "doc", Meta: patch.Merge.Set}, Written: when}
 				script, seqs[w.tab] = append(script, w), when.Seq
 			case action == "set":
 				script, seqs[w.tab] = append(slices.DeleteFunc(script, overwritten), w), when.Seq
 			case action == "remove":
-				patch.Merge, script = &MetaMerge{Remove: []string{w.key}}, slices.DeleteFunc(script, overwritten)
+				patch.Merge, script = &lease.MetaMerge{Remove: []string{w.key}}, slices.DeleteFunc(script, overwritten)
 			case action == "late":
 				when.Seq = seqs[w.tab] - 1
 			case action == "profile":
@@ -72,8 +73,8 @@ func TestLatestWriteOfEachKeyWins(t *testing.T) {
 			leases := loaded.List(Query{NS: "ns", Limit: 10}).Leases
 			for reader, got := range map[string]map[string]string{
 				"MergeMeta":  MergeMeta(leases),
-				"a snapshot": newestWins(leases, func(l Lease) uint64 { return l.Revision }),
-				"a watch":    newestWins(leases, func(l Lease) uint64 { return metaChanged[l.ID] }),
+				"a snapshot": newestWins(leases, func(l lease.Lease) uint64 { return l.Revision }),
+				"a watch":    newestWins(leases, func(l lease.Lease) uint64 { return metaChanged[l.ID] }),
 			} {
 				if !maps.Equal(got, want) {
 					rt.Fatalf("%s shows %v, want %v", reader, got, want)
@@ -87,9 +88,9 @@ func TestLatestWriteOfEachKeyWins(t *testing.T) {
 	})
 }
 
-func newestWins(leases []Lease, revision func(Lease) uint64) map[string]string {
+func newestWins(leases []lease.Lease, revision func(lease.Lease) uint64) map[string]string {
 	meta := map[string]string{}
-	for _, l := range slices.SortedFunc(slices.Values(leases), func(a, b Lease) int { return cmp.Compare(revision(a), revision(b)) }) {
+	for _, l := range slices.SortedFunc(slices.Values(leases), func(a, b lease.Lease) int { return cmp.Compare(revision(a), revision(b)) }) {
 		for _, p := range l.Spec.Meta {
 			meta[p.Key] = p.Value
 		}
@@ -102,7 +103,7 @@ func TestMetaWritesCostAtMostOneEvent(t *testing.T) {
 		b := newPeopleBench(t)
 		epochs := map[string]uint64{}
 		for _, id := range []string{"a", "b"} {
-			r, _ := b.applyOne(&Grant{NS: "ns", ID: id, TTL: 1000, Spec: Spec{Owner: "ann", Service: "doc", Meta: []Pair{{"old", id}, {"x", id}}}})
+			r, _ := b.applyOne(&Grant{NS: "ns", ID: id, TTL: 1000, Spec: lease.Spec{Owner: "ann", Service: "doc", Meta: []lease.Pair{{Key: "old", Value: id}, {Key: "x", Value: id}}}})
 			epochs[id] = r.Lease.Epoch
 		}
 		b.entry(&SetRules{Level: core.MetaOrderRules})
@@ -110,13 +111,13 @@ func TestMetaWritesCostAtMostOneEvent(t *testing.T) {
 			id, value string
 			events    int
 		}{{"a", "0", 1}, {"a", "0", 0}, {"b", "1", 1}, {"b", "2", 1}, {"a", "3", 1}} {
-			out := b.entry(&Patch{NS: "ns", ID: step.id, Epoch: epochs[step.id], Merge: &MetaMerge{Set: []Pair{{"x", step.value}}}, Person: &PersonPatch{Written: when}})
+			out := b.entry(&Patch{NS: "ns", ID: step.id, Epoch: epochs[step.id], Merge: &lease.MetaMerge{Set: []lease.Pair{{Key: "x", Value: step.value}}}, Person: &PersonPatch{Written: when}})
 			got := MergeMeta(b.r.List(Query{NS: "ns", Limit: 10}).Leases)
 			if len(out.Events) != step.events || !maps.Equal(got, map[string]string{"old": "b", "x": step.value}) {
 				t.Errorf("step %d with %v: %d events, and the meta %v", i, when, len(out.Events), got)
 			}
 		}
-		if out := b.entry(&Patch{NS: "ns", ID: "b", Epoch: epochs["b"], Merge: &MetaMerge{Set: []Pair{{"x", "2"}}}}); (len(out.Events) > 0) != (when != nil) {
+		if out := b.entry(&Patch{NS: "ns", ID: "b", Epoch: epochs["b"], Merge: &lease.MetaMerge{Set: []lease.Pair{{Key: "x", Value: "2"}}}}); (len(out.Events) > 0) != (when != nil) {
 			t.Errorf("only a tab can win by repeating its value, but with %v that causes %v", when, out.Events)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -55,7 +56,7 @@ func (w *Written) timeOf(key string, now int64) (wall int64, restored bool) {
 
 // metaWrite is the last write of one key by one lease.
 type metaWrite struct {
-	Pair
+	lease.Pair
 	wall     int64 // 0 if it was written below MetaOrderRules
 	revision uint64
 }
@@ -67,8 +68,8 @@ type metaWrites struct {
 	keys []metaWrite // in the order of Spec.Meta
 }
 
-func writesOf(l *Lease) metaWrites {
-	r := record.NewReader([]byte(l.Spec.Person.writes))
+func writesOf(l *lease.Lease) metaWrites {
+	r := record.NewReader([]byte(l.Spec.Person.Writes))
 	w := metaWrites{seq: r.Uvarint(), wall: l.GrantedAt + r.Varint(), keys: make([]metaWrite, len(l.Spec.Meta))}
 	for i, shown := range l.Spec.Meta {
 		k := &w.keys[i]
@@ -88,8 +89,8 @@ func writesOf(l *Lease) metaWrites {
 // Clients that merge the leases of a room themselves let the lease with the highest revision win
 // with all its keys, and expect its holder to have copied the later values of other devices. A holder
 // that sends Written does not copy them. So its lease shows them here, and keeps its own values aside.
-func (w *metaWrites) store(l *Lease, latest latestWrites) {
-	var meta []Pair
+func (w *metaWrites) store(l *lease.Lease, latest latestWrites) {
+	var meta []lease.Pair
 	dst := binary.AppendVarint(binary.AppendUvarint(nil, w.seq), w.wall-l.GrantedAt)
 	for _, k := range w.keys {
 		shown := k.Pair
@@ -102,16 +103,16 @@ func (w *metaWrites) store(l *Lease, latest latestWrites) {
 			dst = record.AppendString(dst, k.Value)
 		}
 	}
-	l.Spec.Meta, l.Spec.Person.writes = meta, string(dst)
+	l.Spec.Meta, l.Spec.Person.Writes = meta, string(dst)
 }
 
 // WrittenAt returns the time of the entry that last wrote the meta of a membership, in Unix milliseconds.
-func (l *Lease) WrittenAt() int64 { return writesOf(l).wall }
+func WrittenAt(l *lease.Lease) int64 { return writesOf(l).wall }
 
 // latestWrites has the latest write of each key among the leases of one person in one room.
 type latestWrites map[string]metaWrite
 
-func latestOf(memberships []Lease) latestWrites {
+func latestOf(memberships []lease.Lease) latestWrites {
 	latest := make(latestWrites)
 	for i := range memberships {
 		latest.add(writesOf(&memberships[i]).keys)
@@ -128,7 +129,7 @@ func (latest latestWrites) add(writes []metaWrite) {
 }
 
 // MergeMeta returns the meta of a person from their memberships in one room: the latest write of each key.
-func MergeMeta(memberships []Lease) map[string]string {
+func MergeMeta(memberships []lease.Lease) map[string]string {
 	meta := make(map[string]string)
 	for key, w := range latestOf(memberships) {
 		meta[key] = w.Value

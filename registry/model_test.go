@@ -11,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // model is a simple registry without regard for memory and speed. It has a map of leases
@@ -27,7 +28,7 @@ type model struct {
 	rules          uint32
 	contenders     map[uint64]*modelSlot // by epoch
 	blocked        []*modelSlot
-	past           []map[core.Identity]Lease // what lived at the end of each revision but the present one
+	past           []map[core.Identity]lease.Lease // what lived at the end of each revision but the present one
 }
 
 type modelHold struct {
@@ -36,14 +37,14 @@ type modelHold struct {
 }
 
 type modelLease struct {
-	Lease
+	lease.Lease
 	key      string
 	replaced uint64
 }
 
 type modelEnd struct {
 	modelLease
-	cause    Cause
+	cause    lease.Cause
 	revision uint64
 }
 
@@ -118,8 +119,8 @@ func (m *model) next() {
 }
 
 // present returns copies of all live leases.
-func (m *model) present() map[core.Identity]Lease {
-	live := make(map[core.Identity]Lease, len(m.leases))
+func (m *model) present() map[core.Identity]lease.Lease {
+	live := make(map[core.Identity]lease.Lease, len(m.leases))
 	for who, l := range m.leases {
 		live[who] = l.Lease
 	}
@@ -150,17 +151,17 @@ func (m *model) grant(c *Grant) answer {
 	a := m.event(EventRegistered, m.revision)
 	if l != nil {
 		a.event, a.replaced = EventReplaced, l.Epoch
-		m.end(l, CauseReplaced)
+		m.end(l, lease.CauseReplaced)
 	}
 	a.created = l == nil
-	m.leases[who] = &modelLease{Lease{
-		NS: c.NS, ID: c.ID, Spec: c.Spec, State: Alive, Epoch: m.revision, TTL: c.TTL,
+	m.leases[who] = &modelLease{lease.Lease{
+		NS: c.NS, ID: c.ID, Spec: c.Spec, State: lease.Alive, Epoch: m.revision, TTL: c.TTL,
 		GrantedAt: m.wall, RenewedAt: m.wall, Revision: m.revision,
 	}, c.Key, a.replaced}
 	return a
 }
 
-func (m *model) end(l *modelLease, cause Cause) {
+func (m *model) end(l *modelLease, cause lease.Cause) {
 	m.endContender(l, cause)
 	m.ended = append(m.ended, modelEnd{*l, cause, m.revision})
 	delete(m.leases, core.Identity{NS: l.NS, ID: l.ID})
@@ -243,7 +244,7 @@ func (m *model) renewNamed(c *RenewNamed) answer {
 
 // release gives a held lease its former state if its beat was accepted.
 func (m *model) release(a *answer, l *modelLease, b BeatResult) {
-	if b.Code == core.OK && l.State == Held {
+	if b.Code == core.OK && l.State == lease.Held {
 		m.next()
 		l.State, l.Resumes, l.HeldReason, l.Revision = l.Resumes, 0, "", m.revision
 		a.revision, a.event, a.silent = m.revision, EventReleased, false
@@ -257,7 +258,7 @@ func (m *model) patch(c *Patch) answer {
 		return m.gone(who, c.Epoch)
 	}
 	to := l.Lease
-	if c.State != nil && l.State == Held {
+	if c.State != nil && l.State == lease.Held {
 		to.Resumes = *c.State
 	} else if c.State != nil {
 		to.State = *c.State
@@ -274,8 +275,8 @@ func (m *model) patch(c *Patch) answer {
 	if c.Meta != nil {
 		to.Spec.Meta = *c.Meta
 		if host := l.Spec.MetaValue(hostname.MetaKey); m.rules >= core.KeptHostRules && host != "" && to.Spec.MetaValue(hostname.MetaKey) == "" {
-			to.Spec.Meta = append(slices.Clone(*c.Meta), Pair{hostname.MetaKey, host})
-			slices.SortFunc(to.Spec.Meta, func(a, b Pair) int { return strings.Compare(a.Key, b.Key) })
+			to.Spec.Meta = append(slices.Clone(*c.Meta), lease.Pair{Key: hostname.MetaKey, Value: host})
+			slices.SortFunc(to.Spec.Meta, func(a, b lease.Pair) int { return strings.Compare(a.Key, b.Key) })
 		}
 	}
 	if reflect.DeepEqual(to, l.Lease) {
@@ -285,7 +286,7 @@ func (m *model) patch(c *Patch) answer {
 	}
 	m.next()
 	kind := EventUpdated
-	if !l.drains() && to.drains() {
+	if !l.Drains() && to.Drains() {
 		kind = EventDraining
 	}
 	to.Revision = m.revision
@@ -296,11 +297,11 @@ func (m *model) patch(c *Patch) answer {
 func (m *model) leave(c *Leave) answer {
 	who := core.Identity{NS: c.NS, ID: c.ID}
 	if l := m.leases[who]; l != nil && l.Epoch == c.Epoch {
-		return m.finish(l, CauseLeft, EventLeft)
+		return m.finish(l, lease.CauseLeft, EventLeft)
 	}
 	freed := m.releaseBlocked(who, c.Epoch)
 	for _, e := range m.ended {
-		if e.Epoch == c.Epoch && e.NS == c.NS && e.ID == c.ID && (freed || e.cause == CauseLeft) {
+		if e.Epoch == c.Epoch && e.NS == c.NS && e.ID == c.ID && (freed || e.cause == lease.CauseLeft) {
 			a := m.repeat(e)
 			if freed {
 				a.revision = m.revision
@@ -311,7 +312,7 @@ func (m *model) leave(c *Leave) answer {
 	return m.gone(who, c.Epoch)
 }
 
-func (m *model) finish(l *modelLease, cause Cause, kind EventType) answer {
+func (m *model) finish(l *modelLease, cause lease.Cause, kind EventType) answer {
 	m.next()
 	m.end(l, cause)
 	a := m.event(kind, 0)
@@ -328,10 +329,10 @@ func (m *model) repeat(e modelEnd) answer {
 func (m *model) evict(c *Evict) answer {
 	who := core.Identity{NS: c.NS, ID: c.ID}
 	if l := m.leases[who]; l != nil {
-		return m.finish(l, CauseEvicted, EventEvicted)
+		return m.finish(l, lease.CauseEvicted, EventEvicted)
 	}
 	for _, e := range slices.Backward(m.ended) {
-		if e.NS == c.NS && e.ID == c.ID && e.cause == CauseEvicted {
+		if e.NS == c.NS && e.ID == c.ID && e.cause == lease.CauseEvicted {
 			return m.repeat(e)
 		} else if e.NS == c.NS && e.ID == c.ID {
 			return m.gone(who, e.Epoch)
@@ -348,7 +349,7 @@ func (m *model) expire(c *Expire) answer {
 	for _, b := range c.Burials {
 		if l := m.byEpoch(b.Epoch); l != nil && l.Seq == b.Seq {
 			m.next()
-			m.end(l, CauseExpired)
+			m.end(l, lease.CauseExpired)
 			buried++
 		}
 	}
@@ -358,12 +359,12 @@ func (m *model) expire(c *Expire) answer {
 }
 
 // listed answers a query without an index, from all current or former leases.
-func listed(live map[core.Identity]Lease, q Query) []Lease {
-	var found []Lease
+func listed(live map[core.Identity]lease.Lease, q Query) []lease.Lease {
+	var found []lease.Lease
 	for _, who := range slices.SortedFunc(maps.Keys(live), func(a, b core.Identity) int { return strings.Compare(a.ID, b.ID) }) {
 		l := live[who]
 		has := func(tag string) bool { return slices.Contains(l.Spec.Tags, tag) }
-		hasPair := func(p Pair) bool { return slices.Contains(l.Spec.Meta, p) }
+		hasPair := func(p lease.Pair) bool { return slices.Contains(l.Spec.Meta, p) }
 		if l.NS == q.NS && l.ID > q.After && strings.HasPrefix(l.ID, q.Prefix) &&
 			(q.Service == "" || q.Service == l.Spec.Service) && every(q.Tags, has) && every(q.Meta, hasPair) &&
 			(len(q.States) == 0 || slices.Contains(q.States, l.State)) {
@@ -373,7 +374,7 @@ func listed(live map[core.Identity]Lease, q Query) []Lease {
 	return found
 }
 
-func ids(leases []Lease) (list []string) {
+func ids(leases []lease.Lease) (list []string) {
 	for _, l := range leases {
 		list = append(list, l.ID)
 	}
@@ -426,8 +427,8 @@ func compare(t *rapid.T, out Outcome, want answer) {
 	if r.Lease != nil {
 		got.epoch = r.Lease.Epoch
 	}
-	if r.Certificate != nil {
-		got.ended = r.Certificate.Epoch
+	if r.EndRecord != nil {
+		got.ended = r.EndRecord.Epoch
 	}
 	if len(out.Events) > 0 && r.Buried == 0 {
 		got.event = out.Events[0].Type
@@ -454,21 +455,21 @@ func compareHolds(t *rapid.T, s *State, m *model) {
 }
 
 func compareLeases(t *rapid.T, s *State, m *model) {
-	if s.Len() != len(m.leases) || s.Revision() != m.revision {
-		t.Fatalf("%d leases at revision %d, want %d at %d", s.Len(), s.Revision(), len(m.leases), m.revision)
+	if s.Leases().Len() != len(m.leases) || s.Revision() != m.revision {
+		t.Fatalf("%d leases at revision %d, want %d at %d", s.Leases().Len(), s.Revision(), len(m.leases), m.revision)
 	}
 	for who, want := range m.leases {
-		got, ok := s.Lease(who.NS, who.ID)
+		got, ok := s.Leases().Get(who.NS, who.ID)
 		got.Slot = 0
 		if !ok || !reflect.DeepEqual(got, want.Lease) {
 			t.Fatalf("lease %v is %+v, want %+v", who, got, want.Lease)
 		}
-		if ns, id, ok := s.Holder(got.Epoch); !ok || ns != who.NS || id != who.ID {
+		if ns, id, ok := s.Leases().Holder(got.Epoch); !ok || ns != who.NS || id != who.ID {
 			t.Fatalf("epoch %d is held by %s/%s, want %v", got.Epoch, ns, id, who)
 		}
 	}
 	for _, e := range m.ended {
-		c, ok := s.CertificateOf(e.Epoch)
+		c, ok := s.EndRecordOf(e.Epoch)
 		if !ok || c.Cause != e.cause || c.Revision != e.revision || c.LastSeq != e.Seq || c.Missed != e.Missed || c.Service != e.Spec.Service {
 			t.Fatalf("certificate of %d is %+v, want %+v", e.Epoch, c, e)
 		}
@@ -481,7 +482,7 @@ func drawQuery(t *rapid.T) Query {
 	q.After = rapid.SampledFrom([]string{"", "x", "z"}).Draw(t, "after")
 	if rapid.Bool().Draw(t, "more conditions") {
 		q.Tags, q.Meta = someTags.Draw(t, "query tags"), drawMeta(t)
-		q.States = rapid.SampledFrom([][]LeaseState{nil, {Alive}, {Draining, Held}}).Draw(t, "states")
+		q.States = rapid.SampledFrom([][]lease.State{nil, {lease.Alive}, {lease.Draining, lease.Held}}).Draw(t, "states")
 	}
 	return q
 }
@@ -513,7 +514,7 @@ func (m *model) scopeOf(l *modelLease) *modelHold {
 // held counts the held leases of a service, or of a namespace.
 func (m *model) held(scope serviceName) (count int) {
 	for _, l := range m.leases {
-		if l.State == Held && l.NS == scope.ns && (scope.service == "" || scope.service == l.Spec.Service) {
+		if l.State == lease.Held && l.NS == scope.ns && (scope.service == "" || scope.service == l.Spec.Service) {
 			count++
 		}
 	}
@@ -527,7 +528,7 @@ func (m *model) hold(c *Hold) answer {
 	held := 0
 	for _, b := range c.Burials {
 		l := m.byEpoch(b.Epoch)
-		if l == nil || m.contenders[b.Epoch] != nil || l.Seq != b.Seq || l.State == Held || l.NS != c.NS || c.Service != "" && l.Spec.Service != c.Service {
+		if l == nil || m.contenders[b.Epoch] != nil || l.Seq != b.Seq || l.State == lease.Held || l.NS != c.NS || c.Service != "" && l.Spec.Service != c.Service {
 			continue
 		}
 		h := m.scopeOf(l)
@@ -539,7 +540,7 @@ func (m *model) hold(c *Hold) answer {
 		}
 		m.next()
 		held++
-		l.State, l.Resumes, l.HeldReason, l.Revision = Held, l.State, h.reason, m.revision
+		l.State, l.Resumes, l.HeldReason, l.Revision = lease.Held, l.State, h.reason, m.revision
 	}
 	a := m.say(core.OK)
 	a.buried, a.silent = held, held == 0

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // MaxDevices is how many devices an owner may have. It bounds the work of a message to it.
@@ -13,12 +13,12 @@ const MaxDevices = mail.MaxDevices
 
 // noteSighting records that a device is ending, or turning invisible, with the current revision. One that
 // expires was last heard from at its last renewal, which may be before another device of the owner left.
-func (s *State) noteSighting(device *Lease, cause Cause) {
+func (s *State) noteSighting(device *lease.Lease, cause lease.Cause) {
 	o, isOwn := s.owners.Find(device.NS, device.Spec.Owner), device.ID == device.Spec.Owner && s.core.Rules >= core.DeviceRules
 	switch {
-	case device.Spec.Person.Status == StatusInvisible:
+	case device.Spec.Person.Status == lease.StatusInvisible:
 		s.owners.SightInvisible(o, isOwn)
-	case cause == CauseExpired:
+	case cause == lease.CauseExpired:
 		s.owners.Sight(o, device.RenewedAt, isOwn)
 	default:
 		s.owners.Sight(o, s.core.Wall, isOwn)
@@ -31,9 +31,9 @@ func (s *State) overOwnerLimit(c *Grant) bool {
 	if c.Spec.Owner == "" {
 		return false
 	}
-	var old leases.Ties
+	var old lease.Relations
 	if slot, alive := s.leases.FindID(c.NS, c.ID); alive {
-		old = s.leases.At(slot).Ties()
+		old = s.leases.At(slot).Relations()
 	}
 	o, same := s.owners.Find(c.NS, c.Spec.Owner), old.Owner == c.Spec.Owner
 	return c.OwnerLimit > 0 && o.Leases >= int(c.OwnerLimit) && !same ||
@@ -43,7 +43,7 @@ func (s *State) overOwnerLimit(c *Grant) bool {
 // notePresence says in an event, which has been applied, whether an owner came, went or has another status.
 func (s *State) notePresence(ev *Event) {
 	var left string // the owner of the device that ended
-	if ev.Certificate != nil && ev.Before.Spec.IsDevice() {
+	if ev.EndRecord != nil && ev.Before.Spec.IsDevice() {
 		left = ev.Before.Spec.Owner
 		if o := s.owners.Find(ev.NS, left); len(o.Devices) == 0 {
 			ev.OwnerLast, ev.LastSeen = true, o.LastSeen()
@@ -66,15 +66,15 @@ func (s *State) notePresence(ev *Event) {
 // Presence says whether an owner has a device, and is not invisible.
 type Presence struct {
 	Online   bool
-	LastSeen int64  // Unix milliseconds; 0 while the owner is online, or if it is not known
-	Status   Status // with Online
+	LastSeen int64        // Unix milliseconds; 0 while the owner is online, or if it is not known
+	Status   lease.Status // with Online
 }
 
 // Presence returns the presence of an owner.
 func (s *State) Presence(ns, name string) Presence {
 	o := s.owners.Find(ns, name)
 	if len(o.Devices) > 0 {
-		if status := s.statusAt(o.Devices[0]); status != StatusInvisible {
+		if status := s.statusAt(o.Devices[0]); status != lease.StatusInvisible {
 			return Presence{Online: true, Status: status}
 		}
 	}
@@ -101,11 +101,11 @@ func (s *State) Owners(q OwnerQuery) (names []string) {
 func (s *State) OwnerLeases(ns, name string) int { return s.owners.Find(ns, name).Leases }
 
 // Devices returns the devices of an owner, oldest first.
-func (s *State) Devices(ns, name string) []Lease {
-	var devices []Lease
+func (s *State) Devices(ns, name string) []lease.Lease {
+	var devices []lease.Lease
 	for _, epoch := range s.owners.Find(ns, name).Devices {
 		slot, _ := s.leases.FindEpoch(epoch)
-		devices = append(devices, s.leaseCopy(slot))
+		devices = append(devices, s.leases.Copy(slot))
 	}
 	return devices
 }

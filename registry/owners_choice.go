@@ -1,14 +1,14 @@
 package registry
 
 import (
-	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/owners"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Choice is a status that a person has chosen on a device. It may arrive late, or twice.
 type Choice struct {
-	Status Status
+	Status lease.Status
 	AgeMS  uint32 // orders it among the choices of other devices
 	Seq    uint64 // orders it among those of its own device, unless it is 0
 }
@@ -21,7 +21,7 @@ func (c *Choice) append(dst []byte) []byte {
 }
 
 func (r *reader) choice() *Choice {
-	return &Choice{Status(r.Byte()), r.Uvarint32(), r.Uvarint()}
+	return &Choice{lease.Status(r.Byte()), r.Uvarint32(), r.Uvarint()}
 }
 
 // store passes a choice of a device, which may be nil, to its owner.
@@ -36,8 +36,8 @@ type PersonPatch struct {
 	Choice  *Choice
 	Idle    *bool
 	Profile *string
-	Stamp   ProfileStamp // of Profile
-	Written *Written     // it needs MetaOrderRules
+	Stamp   lease.ProfileStamp // of Profile
+	Written *Written           // it needs MetaOrderRules
 }
 
 // Bits that begin an encoded PersonPatch.
@@ -54,14 +54,14 @@ const (
 func (p *PersonPatch) append(dst []byte) []byte {
 	dst = append(dst, record.Bit(p.Choice != nil, patchChoice)|record.Bit(p.Idle != nil, patchIdle)|
 		record.Bit(p.Idle != nil && *p.Idle, patchIsIdle)|record.Bit(p.Profile != nil, patchProfile)|record.Bit(p.Written != nil, patchWritten)|
-		record.Bit(p.Stamp != ProfileStamp{}, patchStamp))
+		record.Bit(p.Stamp != lease.ProfileStamp{}, patchStamp))
 	if p.Choice != nil {
 		dst = p.Choice.append(dst)
 	}
 	if p.Profile != nil {
 		dst = record.AppendString(dst, *p.Profile)
 	}
-	return leases.Stamp(p.Stamp).Append(p.Written.append(dst))
+	return p.Stamp.Append(p.Written.append(dst))
 }
 
 func (r *reader) personPatch() *PersonPatch {
@@ -79,12 +79,12 @@ func (r *reader) personPatch() *PersonPatch {
 		p.Written = r.written()
 	}
 	if bits&patchStamp != 0 {
-		p.Stamp = ProfileStamp(leases.ReadStamp(&r.Reader))
+		p.Stamp = lease.ReadProfileStamp(&r.Reader)
 	}
 	return p
 }
 
-func (p *PersonPatch) applyTo(person *Person) {
+func (p *PersonPatch) applyTo(person *lease.Person) {
 	if p.Idle != nil {
 		person.Idle = *p.Idle
 	}

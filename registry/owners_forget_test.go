@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // newRetiredValve returns a bench on which the owner valve is offline, with one waiting message and one in its mailbox.
@@ -12,7 +13,7 @@ func newRetiredValve(t *testing.T) ownerMail {
 	b.entry(&SetRules{Level: core.ForgetRules})
 
 	device := deviceGrant("valve", "valve")
-	device.Choice = &Choice{Status: StatusBusy}
+	device.Choice = &Choice{Status: lease.StatusBusy}
 	b.expect(core.OK, &Leave{NS: "ns", ID: "valve", Epoch: b.mustGrant(device).Epoch})
 	b.deliver(toOwner("valve", 1), 0, 0)
 	b.expect(core.OK, &Send{NS: "ns", ID: "valve", Message: messageID(2), TTL: 3_600_000})
@@ -38,7 +39,7 @@ func TestForgottenOwnerLeavesNothingBehind(t *testing.T) {
 		t.Fatalf("the stored state still has the owner, or differs: %v", err)
 	}
 
-	if l := b.mustGrant(deviceGrant("valve", "valve")); l.Spec.Person.Status != StatusOnline {
+	if l := b.mustGrant(deviceGrant("valve", "valve")); l.Spec.Person.Status != lease.StatusOnline {
 		t.Errorf("the device returns as %v", l.Spec.Person.Status)
 	}
 	b.shows("valve")
@@ -47,7 +48,7 @@ func TestForgottenOwnerLeavesNothingBehind(t *testing.T) {
 func TestOwnerWithADeviceIsNotForgotten(t *testing.T) {
 	b := newRetiredValve(t)
 	device := deviceGrant("spare", "valve")
-	device.Choice = &Choice{Status: StatusInvisible}
+	device.Choice = &Choice{Status: lease.StatusInvisible}
 	b.mustGrant(device)
 
 	if holder := b.expect(core.Taken, forgetValve).Lease; holder.ID != "spare" {

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/owners"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Each tab of a person has its own ticket, and so its own profile. A newer profile is written to the leases
@@ -21,23 +21,11 @@ import (
 //
 // A lease without a profile takes no part.
 
-// ProfileStamp describes the ticket that a profile comes from. It needs ProfileRules.
-type ProfileStamp struct {
-	Issued  uint64 // Unix seconds
-	Arrived uint64 // at a node, in Unix milliseconds; it orders the tickets of one second
-	Rooms   uint64 // a hash of the rooms that the ticket may join
-}
-
-// After reports whether the ticket is newer than another.
-func (p ProfileStamp) After(o ProfileStamp) bool {
-	return cmp.Or(cmp.Compare(p.Issued, o.Issued), cmp.Compare(p.Arrived, o.Arrived)) > 0
-}
-
 // HasOlderProfile reports whether a device of an owner has another profile than person, from an older ticket.
-func (s *State) HasOlderProfile(ns, owner string, person *Person) bool {
+func (s *State) HasOlderProfile(ns, owner string, person *lease.Person) bool {
 	return slices.ContainsFunc(s.owners.Find(ns, owner).Devices, func(device uint64) bool {
-		has := s.leases.Live(device).Ties().Person
-		return has.Profile != "" && has.Profile != person.Profile && person.Stamp.After(ProfileStamp(has.Stamp))
+		has := s.leases.Live(device).Relations().Person
+		return has.Profile != "" && has.Profile != person.Profile && person.Stamp.After(has.Stamp)
 	})
 }
 
@@ -46,20 +34,20 @@ type profiles struct{ s *State }
 
 // adopt replaces the profile that a lease in a room is about to get, if its owner has a newer one. If other
 // leases differ from the result, endEntry updates them.
-func (p profiles) adopt(who member, person *Person) {
-	if person.Profile == "" || person.Stamp == (ProfileStamp{}) {
+func (p profiles) adopt(who member, person *lease.Person) {
+	if person.Profile == "" || person.Stamp == (lease.ProfileStamp{}) {
 		return
 	}
 
 	o, rooms, differs := p.s.owners.Find(who.ns, who.owner), person.Stamp.Rooms, false
 	for _, slot := range p.sources(o, who) {
 		l := p.s.leases.At(slot)
-		other := l.Ties().Person
+		other := l.Relations().Person
 		if other.Profile == "" || other.Stamp.Rooms != rooms && (who.room == "" || p.roomOf(l) != who.room) {
 			continue
 		}
 		differs = differs || other.Profile != person.Profile
-		if stamp := ProfileStamp(other.Stamp); stamp.After(person.Stamp) {
+		if stamp := other.Stamp; stamp.After(person.Stamp) {
 			person.Profile, person.Stamp = other.Profile, stamp
 		}
 	}
@@ -83,7 +71,7 @@ func (p profiles) sources(o *owners.Owner, who member) (slots []uint32) {
 	return slots
 }
 
-func (p profiles) roomOf(l *leases.Lease) string { return p.s.leases.Group(l.Group).Service }
+func (p profiles) roomOf(l *lease.Live) string { return p.s.leases.Group(l.Group).Service }
 
 // endEntry writes the newest profiles to the leases of the changed owners, with an event for each.
 func (p profiles) endEntry() {
@@ -94,15 +82,15 @@ func (p profiles) endEntry() {
 }
 
 func (p profiles) spread(o *owners.Owner) {
-	var all []Lease
+	var all []lease.Lease
 	for _, slot := range p.s.leasesOf(o) {
-		if l := p.s.leaseCopy(slot); l.Spec.Person.Profile != "" {
+		if l := p.s.leases.Copy(slot); l.Spec.Person.Profile != "" {
 			all = append(all, l)
 		}
 	}
-	slices.SortFunc(all, func(a, b Lease) int { return cmp.Compare(a.Revision, b.Revision) }) // see settleStatus
+	slices.SortFunc(all, func(a, b lease.Lease) int { return cmp.Compare(a.Revision, b.Revision) }) // see settleStatus
 
-	byRooms, inRoom := make(map[uint64]Person), make(map[string]Person)
+	byRooms, inRoom := make(map[uint64]lease.Person), make(map[string]lease.Person)
 	for i := range all {
 		if own := all[i].Spec.Person; own.Stamp.Rooms != 0 {
 			byRooms[own.Stamp.Rooms] = newerProfile(byRooms[own.Stamp.Rooms], own)
@@ -125,7 +113,7 @@ func (p profiles) spread(o *owners.Owner) {
 }
 
 // newerProfile returns the person whose profile has the newer ticket, or a if they are equally new.
-func newerProfile(a, b Person) Person {
+func newerProfile(a, b lease.Person) lease.Person {
 	if b.Stamp.After(a.Stamp) {
 		return b
 	}
@@ -142,8 +130,8 @@ func (p profiles) resolvePatch(c *Patch) *Patch {
 		return c
 	}
 
-	l, offered := p.s.leases.At(slot), Person{Profile: *c.Person.Profile, Stamp: c.Person.Stamp}
-	p.adopt(member{c.NS, p.roomOf(l), l.Ties().Owner}, &offered)
+	l, offered := p.s.leases.At(slot), lease.Person{Profile: *c.Person.Profile, Stamp: c.Person.Stamp}
+	p.adopt(member{c.NS, p.roomOf(l), l.Relations().Owner}, &offered)
 
 	patch, person := *c, *c.Person
 	patch.Person, person.Profile, person.Stamp = &person, &offered.Profile, offered.Stamp

@@ -7,10 +7,11 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func stamped(c *Grant, profile string, issued, rooms uint64) *Grant {
-	c.Spec.Person = Person{Profile: profile, Stamp: ProfileStamp{Issued: issued, Rooms: rooms}}
+	c.Spec.Person = lease.Person{Profile: profile, Stamp: lease.ProfileStamp{Issued: issued, Rooms: rooms}}
 	return c
 }
 
@@ -27,7 +28,7 @@ func TestProfileStaysInTheRoomsOfItsTicket(t *testing.T) {
 	b.mustGrant(stamped(deviceOf("bob", "bob"), "Bob", 1, 12))
 
 	for id, want := range map[string]string{"1": "Anne", "1a": "Anna", "1b": "Anne", "2": "Anne", "3": "Anna", "3a": "Anna", "plain": "", "bob": "Bob"} {
-		if l, _ := b.r.Lease("ns", id); l.Spec.Person.Profile != want {
+		if l, _ := b.r.Leases().Get("ns", id); l.Spec.Person.Profile != want {
 			t.Errorf("%s shows %q, want %q", id, l.Spec.Person.Profile, want)
 		}
 	}
@@ -42,7 +43,7 @@ func TestProfileNeverGoesBack(t *testing.T) {
 			id, room := rapid.SampledFrom([]string{"x", "y", "z"}).Draw(rt, "tab"), rapid.SampledFrom([]string{"a", "b"}).Draw(rt, "room")
 			issued := rapid.Uint64Range(1, 9).Draw(rt, "ticket")
 			profile := fmt.Sprint(issued)
-			device, alive := b.r.Lease("ns", id)
+			device, alive := b.r.Leases().Get("ns", id)
 			if len(b.r.Devices("ns", "ann")) == 0 {
 				newest = 0
 			}
@@ -54,7 +55,7 @@ func TestProfileNeverGoesBack(t *testing.T) {
 			case action == "join":
 				c = stamped(childOf(&device, id+room, room), profile, issued, 1)
 			case action == "refresh":
-				c = &Patch{NS: "ns", ID: id, Epoch: device.Epoch, Person: &PersonPatch{Profile: &profile, Stamp: ProfileStamp{Issued: issued, Rooms: 1}}}
+				c = &Patch{NS: "ns", ID: id, Epoch: device.Epoch, Person: &PersonPatch{Profile: &profile, Stamp: lease.ProfileStamp{Issued: issued, Rooms: 1}}}
 			default:
 				c, issued = &Leave{NS: "ns", ID: id, Epoch: device.Epoch}, 0
 			}

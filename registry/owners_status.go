@@ -4,62 +4,29 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/owners"
+	"github.com/rollcall/rollcall/registry/lease"
 )
-
-// Status says whether a person who has a device is available.
-type Status uint8
-
-// The statuses.
-const (
-	StatusOnline Status = iota
-	StatusAway
-	StatusBusy
-	StatusInvisible Status = owners.Invisible
-)
-
-var statusNames = [...]string{"online", "away", "busy", "invisible"}
-
-func (s Status) String() string { return core.NameOf(statusNames[:], s) }
-
-// ParseStatus returns the status with a name.
-func ParseStatus(name string) (Status, bool) {
-	i := slices.Index(statusNames[:], name)
-	return Status(max(i, 0)), i >= 0
-}
-
-// Person is the part of a Spec that describes its owner.
-type Person struct {
-	// Status is set by Apply. Between commands it is the same on all devices of an owner and their
-	// children, so the watchers of a room see it, and an event says whether its owner was invisible.
-	Status  Status
-	Idle    bool         // nobody uses this device
-	Profile string       // JSON
-	Stamp   ProfileStamp // of Profile
-
-	writes string // encoded metaWrites, which Apply sets from MetaOrderRules on
-}
 
 // mergeStatus returns the status of a person from their choice and their devices.
-func mergeStatus(chosen Status, allIdle bool) Status {
-	if chosen == StatusOnline && allIdle {
-		return StatusAway
+func mergeStatus(chosen lease.Status, allIdle bool) lease.Status {
+	if chosen == lease.StatusOnline && allIdle {
+		return lease.StatusAway
 	}
 	return chosen
 }
 
 // statusAt returns the status of a live device.
-func (s *State) statusAt(device uint64) Status {
-	return Status(s.leases.Live(device).Ties().Person.Status)
+func (s *State) statusAt(device uint64) lease.Status {
+	return s.leases.Live(device).Relations().Person.Status
 }
 
 // statusOfNew applies the choice of a Grant with an owner, and returns the first status of its lease.
-func (s *State) statusOfNew(c *Grant) Status {
+func (s *State) statusOfNew(c *Grant) lease.Status {
 	o := s.owners.Ensure(c.NS, c.Spec.Owner)
 	c.Choice.store(s.owners, o, c.ID)
 	if len(o.Devices) == 0 {
-		return mergeStatus(Status(o.Chosen()), c.Spec.Person.Idle)
+		return mergeStatus(lease.Status(o.Chosen()), c.Spec.Person.Idle)
 	}
 	s.owners.Unsettle(o)
 	return s.statusAt(o.Devices[0])
@@ -78,8 +45,8 @@ func (s *State) settleStatus(o *owners.Owner) {
 	if len(o.Devices) == 0 {
 		return
 	}
-	active := slices.ContainsFunc(o.Devices, func(device uint64) bool { return !s.leases.Live(device).Ties().Person.Idle })
-	status := mergeStatus(Status(o.Chosen()), !active)
+	active := slices.ContainsFunc(o.Devices, func(device uint64) bool { return !s.leases.Live(device).Relations().Person.Idle })
+	status := mergeStatus(lease.Status(o.Chosen()), !active)
 	if status == s.statusAt(o.Devices[0]) {
 		return
 	}
@@ -87,17 +54,17 @@ func (s *State) settleStatus(o *owners.Owner) {
 	slots := s.leasesOf(o)
 	slices.SortFunc(slots, func(a, b uint32) int { return cmp.Compare(s.leases.At(a).Revision, s.leases.At(b).Revision) })
 	for _, slot := range slots {
-		before := s.leaseCopy(slot)
+		before := s.leases.Copy(slot)
 		after := before
 		after.Spec.Person.Status = status
 		s.core.NextRevision()
-		if status == StatusInvisible && before.Epoch == o.Devices[0] {
-			s.noteSighting(&before, CauseLeft)
+		if status == lease.StatusInvisible && before.Epoch == o.Devices[0] {
+			s.noteSighting(&before, lease.CauseLeft)
 		}
 		s.rewriteLease(slot, &after)
-		s.emitEvent(EventUpdated, &before, new(s.leaseCopy(slot)), nil)
+		s.emitEvent(EventUpdated, &before, new(s.leases.Copy(slot)), nil)
 	}
-	s.owners.NoteStatus(o, uint8(status))
+	s.owners.NoteStatus(o, status)
 }
 
 // These limits are part of the rules.
@@ -114,7 +81,7 @@ func (s *State) leasesOf(o *owners.Owner) (slots []uint32) {
 	for _, device := range o.Devices {
 		slot, _ := s.leases.FindEpoch(device)
 		slots = append(slots, slot)
-		if s.families.hasChildren(device) { // the scan allocates
+		if s.leases.HasChildren(device) { // the scan allocates
 			slots, left = s.appendOwnChildren(slots, device, left)
 		}
 	}
@@ -125,8 +92,8 @@ func (s *State) leasesOf(o *owners.Owner) (slots []uint32) {
 // appendOwnChildren appends the slots of a device's children that have the same owner. It looks at no
 // more than left children, and returns how many it may still look at.
 func (s *State) appendOwnChildren(slots []uint32, device uint64, left int) ([]uint32, int) {
-	s.families.children.AscendRange(kin{parent: device}, kin{parent: device + 1}, func(k kin) bool {
-		if slot, _ := s.leases.FindEpoch(k.epoch); left > 0 && s.leases.At(slot).Ties().Parent.SameOwner {
+	s.leases.VisitChildren(device, func(slot uint32) bool {
+		if left > 0 && s.leases.At(slot).Relations().Parent.SameOwner {
 			slots = append(slots, slot)
 		}
 		left--
@@ -139,8 +106,8 @@ func (s *State) appendOwnChildren(slots []uint32, device uint64, left int) ([]ui
 // owner of Lease is online now. went: the owner of Before is offline now. changed: the owner of Lease
 // stays online with another status.
 func (ev *Event) Followed() (came, went, changed bool) {
-	is := (ev.OwnerFirst || ev.OwnerStatus) && ev.Lease.Spec.Person.Status != StatusInvisible
-	was := (ev.OwnerLast || ev.OwnerStatus) && ev.Before.Spec.Person.Status != StatusInvisible
+	is := (ev.OwnerFirst || ev.OwnerStatus) && ev.Lease.Spec.Person.Status != lease.StatusInvisible
+	was := (ev.OwnerLast || ev.OwnerStatus) && ev.Before.Spec.Person.Status != lease.StatusInvisible
 	if ev.OwnerStatus && is && was {
 		return false, false, true
 	}

@@ -9,12 +9,12 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/bans"
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func newPeopleBench(t testing.TB) *bench { return newBenchAt(t, &SetRules{Level: core.PeopleRules}) }
 
-func choosing(l *Lease, c Choice) *Patch {
+func choosing(l *lease.Lease, c Choice) *Patch {
 	return &Patch{NS: "ns", ID: l.ID, Epoch: l.Epoch, Person: &PersonPatch{Choice: &c}}
 }
 
@@ -25,17 +25,17 @@ func banOf(owner, room string, until int64) *PutBan {
 func drawPeopleCommand(t *rapid.T, s *State) Command {
 	var choice *Choice
 	if rapid.IntRange(0, 2).Draw(t, "chooses") == 0 {
-		choice = &Choice{Status(rapid.IntRange(0, 3).Draw(t, "status")), rapid.Uint32Range(0, 3).Draw(t, "age"), rapid.Uint64Range(0, 3).Draw(t, "seq")}
+		choice = &Choice{lease.Status(rapid.IntRange(0, 3).Draw(t, "status")), rapid.Uint32Range(0, 3).Draw(t, "age"), rapid.Uint64Range(0, 3).Draw(t, "seq")}
 	}
 	idle, profile := rapid.Bool().Draw(t, "idle"), rapid.SampledFrom([]string{"", `{"a":1}`}).Draw(t, "profile")
 	command := drawPresenceCommand(t, s)
 	switch c := command.(type) {
 	case *GrantBatch:
 		if g := &c.Grants[0]; g.Spec.Owner != "" {
-			g.Choice, g.Spec.Person = choice, Person{Idle: idle, Profile: profile}
+			g.Choice, g.Spec.Person = choice, lease.Person{Idle: idle, Profile: profile}
 		}
 		if rapid.IntRange(0, 3).Draw(t, "joins") == 0 {
-			room := Grant{NS: "ns", ID: "e", IfAbsent: true, Spec: Spec{Service: someService.Draw(t, "room")}}
+			room := Grant{NS: "ns", ID: "e", IfAbsent: true, Spec: lease.Spec{Service: someService.Draw(t, "room")}}
 			return &Join{c.Grants[0], GrantBatch{[]Grant{room}}}
 		}
 	case *Patch:
@@ -68,7 +68,7 @@ func TestStatusFollowsFromChoicesAndDevices(t *testing.T) {
 			kept, _ := s.AppendKeptEvents(make([]KeptEvent, 0, 100), before)
 			for i, ev := range logged {
 				var short Change
-				if kept[i].Read(&short); ev.Before != nil && short.Before.Epoch != ev.Before.Epoch || len(kept[i].record.appendKeys(nil, leases.ByService)) == 0 {
+				if kept[i].Read(&short); ev.Before != nil && short.Before.Epoch != ev.Before.Epoch || len(kept[i].record.appendKeys(nil, lease.ByService)) == 0 {
 					rt.Fatalf("%+v is outlined as %+v", ev, short)
 				}
 				came, went, changed := ev.Followed()
@@ -91,7 +91,7 @@ func TestStatusFollowsFromChoicesAndDevices(t *testing.T) {
 					allIdle = allIdle && device.Spec.Person.Idle
 				}
 				for _, l := range s.List(Query{NS: "ns", Owner: owner, Limit: 100}).Leases {
-					if want := mergeStatus(Status(s.owners.Find("ns", owner).Chosen()), allIdle); l.Spec.Person.Status != want {
+					if want := mergeStatus(lease.Status(s.owners.Find("ns", owner).Chosen()), allIdle); l.Spec.Person.Status != want {
 						rt.Fatalf("%+v, want %v", l, want)
 					}
 				}
@@ -105,14 +105,14 @@ func TestLateChoiceLosesToALaterOne(t *testing.T) {
 	phone, laptop := b.mustGrant(deviceOf("ann", "mobile-ann")), b.mustGrant(deviceOf("ann", "laptop-ann"))
 	for i, step := range []struct {
 		patch *Patch
-		want  Status
+		want  lease.Status
 	}{
-		{choosing(laptop, Choice{StatusBusy, 60_000, 5}), StatusBusy},
-		{choosing(phone, Choice{StatusOnline, 120_000, 9}), StatusBusy},
-		{choosing(laptop, Choice{StatusOnline, 0, 4}), StatusBusy},
-		{choosing(laptop, Choice{StatusAway, 90_000, 6}), StatusAway},
-		{choosing(phone, Choice{StatusOnline, 30_000, 1}), StatusOnline},
-		{choosing(laptop, Choice{StatusAway, 0, 6}), StatusOnline},
+		{choosing(laptop, Choice{lease.StatusBusy, 60_000, 5}), lease.StatusBusy},
+		{choosing(phone, Choice{lease.StatusOnline, 120_000, 9}), lease.StatusBusy},
+		{choosing(laptop, Choice{lease.StatusOnline, 0, 4}), lease.StatusBusy},
+		{choosing(laptop, Choice{lease.StatusAway, 90_000, 6}), lease.StatusAway},
+		{choosing(phone, Choice{lease.StatusOnline, 30_000, 1}), lease.StatusOnline},
+		{choosing(laptop, Choice{lease.StatusAway, 0, 6}), lease.StatusOnline},
 	} {
 		if got := b.entry(step.patch).Results[0].Lease.Spec.Person.Status; got != step.want {
 			t.Errorf("step %d: %v, want %v", i, got, step.want)
@@ -125,13 +125,13 @@ func TestStatusKeepsTheOrderOfRevisions(t *testing.T) {
 	phone, laptop := b.mustGrant(deviceOf("ann", "phone")), b.mustGrant(deviceOf("ann", "laptop"))
 	b.mustGrant(childOf(laptop, "older", "room"))
 	b.mustGrant(childOf(phone, "newer", "room"))
-	b.wantEvents("updated phone, updated laptop, updated older, updated newer", choosing(phone, Choice{Status: StatusBusy}))
+	b.wantEvents("updated phone, updated laptop, updated older, updated newer", choosing(phone, Choice{Status: lease.StatusBusy}))
 }
 
 func TestChoiceIsForgottenWithLastSeen(t *testing.T) {
 	b := newPeopleBench(t)
 	b.r.owners.LimitSightings(1000, 1)
-	b.entry(choosing(b.mustGrant(deviceOf("ann", "a")), Choice{Status: StatusBusy}), &Evict{NS: "ns", ID: "a"})
+	b.entry(choosing(b.mustGrant(deviceOf("ann", "a")), Choice{Status: lease.StatusBusy}), &Evict{NS: "ns", ID: "a"})
 	b.entry(deviceOf("bob", "b"), &Evict{NS: "ns", ID: "b"})
 	b.check()
 	b.reload()
@@ -191,7 +191,7 @@ func TestEntryWritesABoundedNumberOfStatuses(t *testing.T) {
 	var changes []Command
 	for i := range 99 {
 		b.mustGrant(childOf(tab, fmt.Sprint(i), "room"))
-		changes = append(changes, choosing(tab, Choice{Status: StatusAway + Status(i%2)}))
+		changes = append(changes, choosing(tab, Choice{Status: lease.StatusAway + lease.Status(i%2)}))
 	}
 	if out := b.entry(changes...); len(out.Events) > ownerSteps+100 || out.Results[98].Code != core.Busy || b.entry(changes[98]).Results[0].Code != core.OK {
 		t.Errorf("%d events, and the last change has the code %d", len(out.Events), out.Results[98].Code)

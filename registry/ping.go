@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -24,7 +25,7 @@ type Ping struct {
 	Address *string
 	Port    *uint16
 	Tags    *[]string
-	Meta    MetaMerge
+	Meta    lease.MetaMerge
 
 	// Failed ends the lease as failed. An id that is not alive is registered first, so that every
 	// failure has an end record and an event.
@@ -52,8 +53,8 @@ func (c *Ping) effect() effect {
 }
 
 func (c *Ping) size() int {
-	named := c.update(Spec{})
-	return namedSize(c.NS, c.ID) + specSize(&named) + stringsSize(c.Meta.Remove) + len(c.Reason)
+	named := c.update(lease.Spec{})
+	return namedSize(c.NS, c.ID) + lease.SpecSize(&named) + record.StringsSize(c.Meta.Remove) + len(c.Reason)
 }
 
 func (c *Ping) encode(dst []byte) []byte { return c.appendFields(kindPing.append(dst)) }
@@ -74,7 +75,7 @@ func (c *Ping) appendFields(dst []byte) []byte {
 	if c.Tags != nil {
 		dst = record.AppendStrings(dst, *c.Tags)
 	}
-	return record.AppendString(record.AppendStrings(appendPairs(dst, c.Meta.Set), c.Meta.Remove), c.Reason)
+	return record.AppendString(record.AppendStrings(lease.AppendPairs(dst, c.Meta.Set), c.Meta.Remove), c.Reason)
 }
 
 func (*Ping) decode(r *reader, _ commandKind) Command { return r.ping() }
@@ -94,15 +95,15 @@ func (r *reader) ping() *Ping {
 	if named&pingTags != 0 {
 		c.Tags = new(r.Texts())
 	}
-	c.Meta = MetaMerge{Set: r.pairs(), Remove: r.Texts()}
+	c.Meta = lease.MetaMerge{Set: lease.ReadPairs(&r.Reader), Remove: r.Texts()}
 	c.Failed, c.Reason = named&pingFailed != 0, r.Text()
 	return c
 }
 
 // update returns spec with the values that the ping names.
-func (c *Ping) update(spec Spec) Spec {
+func (c *Ping) update(spec lease.Spec) lease.Spec {
 	patch := Patch{Address: c.Address, Port: c.Port, Tags: c.Tags, Merge: &c.Meta}
-	spec = patch.patched(Lease{Spec: spec}).Spec
+	spec = patch.patched(lease.Lease{Spec: spec}).Spec
 	if c.Service != nil {
 		spec.Service = *c.Service
 	}
@@ -115,16 +116,16 @@ func (c *Ping) apply(s *State) Result { return c.applyAndEnd(s, c.Failed) }
 // applyAndEnd applies the ping, and then ends the lease if ends is set.
 func (c *Ping) applyAndEnd(s *State, ends bool) Result {
 	slot, alive := s.leases.FindID(c.NS, c.ID)
-	var last Lease
+	var last lease.Lease
 	if !alive {
 		last = s.certificates.lastPinged(c.NS, c.ID)
-	} else if last = s.leaseCopy(slot); !last.Spec.Pinged {
+	} else if last = s.leases.Copy(slot); !last.Spec.Pinged {
 		return s.presentLease(core.Taken, slot)
 	}
-	g := &Grant{NS: c.NS, ID: c.ID, Spec: c.update(last.Spec), TTL: cmp.Or(c.TTL, last.TTL, c.DefaultTTL), Draining: last.drains()}
+	g := &Grant{NS: c.NS, ID: c.ID, Spec: c.update(last.Spec), TTL: cmp.Or(c.TTL, last.TTL, c.DefaultTTL), Draining: last.Drains()}
 	var r Result
 	switch {
-	case len(g.Spec.Meta) > MaxMetaPairs:
+	case len(g.Spec.Meta) > lease.MaxMetaPairs:
 		return s.unchangedResult(core.TooMuchMeta)
 	case !alive && ends && s.overNamespaceLimit(c.NS):
 		return s.unchangedResult(core.OverQuota)
@@ -146,38 +147,38 @@ func (c *Ping) applyAndEnd(s *State, ends bool) Result {
 }
 
 // lastPinged returns the Spec and the TTL of an id's newest end record, if that is of a pinged lease.
-func (k *certificates) lastPinged(ns, id string) Lease {
+func (k *certificates) lastPinged(ns, id string) lease.Lease {
 	if c := k.newest(ns, id); c != nil {
 		if spec, _ := c.Spec(); spec.Pinged {
-			return Lease{Spec: spec, TTL: c.TTL}
+			return lease.Lease{Spec: spec, TTL: c.TTL}
 		}
 	}
-	return Lease{}
+	return lease.Lease{}
 }
 
 // InheritedByPing returns the Spec whose values a ping of the id keeps if it leaves them out.
-func (s *State) InheritedByPing(ns, id string) Spec {
+func (s *State) InheritedByPing(ns, id string) lease.Spec {
 	if slot, alive := s.leases.FindID(ns, id); alive {
-		return s.leaseCopy(slot).Spec
+		return s.leases.Copy(slot).Spec
 	}
 	return s.certificates.lastPinged(ns, id).Spec
 }
 
 // updatePinged gives a pinged lease the Spec and the TTL of g. That is one event, or none if
 // nothing changes. It returns Result.Previous.
-func (s *State) updatePinged(slot uint32, g *Grant) *Lease {
-	before := s.leaseCopy(slot)
+func (s *State) updatePinged(slot uint32, g *Grant) *lease.Lease {
+	before := s.leases.Copy(slot)
 	after := before
 	after.Spec, after.TTL = g.Spec, g.TTL
 	s.applyKeptDrain(&after)
-	if before.TTL == after.TTL && sameLease(&before, &after) {
+	if before.TTL == after.TTL && lease.SameContent(&before, &after) {
 		return nil
 	}
 
 	s.core.NextRevision()
 	s.rewriteLease(slot, &after)
 	s.restartPinged(slot)
-	s.emitEvent(updateEvent(&before, &after), &before, new(s.leaseCopy(slot)), nil)
+	s.emitEvent(updateEvent(&before, &after), &before, new(s.leases.Copy(slot)), nil)
 	return s.previousTraffic(&before, &after)
 }
 
@@ -198,13 +199,4 @@ func (s *State) prolongPinged() {
 		s.leases.Prolong(s.leases.At(slot))
 		s.restartPinged(slot)
 	}
-}
-
-// HasPinged reports whether any live lease is pinged.
-func (s *State) HasPinged() bool { return len(s.leases.Pings()) > 0 }
-
-// IsPinged reports whether the live lease of an id is pinged.
-func (s *State) IsPinged(ns, id string) bool {
-	slot, alive := s.leases.FindID(ns, id)
-	return alive && s.leases.At(slot).IsPinged()
 }

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func drawPing(t *rapid.T) Command {
@@ -101,37 +102,37 @@ func (b *pingBench) lead(d time.Duration) (passed time.Duration, x *Expire) {
 
 func TestPingKeepsWhatItLeavesOut(t *testing.T) {
 	b := newPingBench(t)
-	want := Spec{Service: "cron", Address: "h", Port: 1, Tags: []string{"t"}, Meta: []Pair{{"a", "1"}}, Pinged: true}
-	step := func(name string, c Ping, events string, ttl uint32) *Lease {
+	want := lease.Spec{Service: "cron", Address: "h", Port: 1, Tags: []string{"t"}, Meta: []lease.Pair{{Key: "a", Value: "1"}}, Pinged: true}
+	step := func(name string, c Ping, events string, ttl uint32) *lease.Lease {
 		t.Helper()
 		r, got := b.ping(c)
-		if got != events || !r.Lease.Spec.equal(&want) || r.Lease.TTL != ttl || r.RemainingMS != int64(ttl) || r.Created != (events == "[registered]") {
+		if got != events || !r.Lease.Spec.Equal(&want) || r.Lease.TTL != ttl || r.RemainingMS != int64(ttl) || r.Created != (events == "[registered]") {
 			t.Fatalf("%s: events %s, %+v, %+v", name, got, r, r.Lease)
 		}
 		b.lead(time.Second)
 		return r.Lease
 	}
-	all := Ping{Service: &want.Service, Address: &want.Address, Port: &want.Port, Tags: &want.Tags, Meta: MetaMerge{Set: want.Meta}}
+	all := Ping{Service: &want.Service, Address: &want.Address, Port: &want.Port, Tags: &want.Tags, Meta: lease.MetaMerge{Set: want.Meta}}
 	first := step("first", all, "[registered]", 5000)
 	step("the same", all, "[]", 5000)
 	step("bare", Ping{}, "[]", 5000)
-	want.Meta = []Pair{{"a", "1"}, {"b", "2"}}
-	if l := step("changed", Ping{TTL: 9000, Meta: MetaMerge{Set: want.Meta[1:]}}, "[updated]", 9000); l.Epoch != first.Epoch || l.Renewals != 3 {
+	want.Meta = []lease.Pair{{Key: "a", Value: "1"}, {Key: "b", Value: "2"}}
+	if l := step("changed", Ping{TTL: 9000, Meta: lease.MetaMerge{Set: want.Meta[1:]}}, "[updated]", 9000); l.Epoch != first.Epoch || l.Renewals != 3 {
 		t.Errorf("after three renewals: %+v", l)
 	}
-	b.commit(&Patch{NS: "ns", ID: "job", Epoch: first.Epoch, State: new(Draining)})
-	if l := step("drained", Ping{}, "[]", 9000); l.State != Draining {
+	b.commit(&Patch{NS: "ns", ID: "job", Epoch: first.Epoch, State: new(lease.Draining)})
+	if l := step("drained", Ping{}, "[]", 9000); l.State != lease.Draining {
 		t.Error("a ping undid a drain")
 	}
 	want.Service = "nightly"
-	if l := step("moved", Ping{Service: &want.Service}, "[replaced]", 9000); l.State != Draining {
+	if l := step("moved", Ping{Service: &want.Service}, "[replaced]", 9000); l.State != lease.Draining {
 		t.Error("a change of service undid a drain")
 	}
 	b.commit(&Evict{NS: "ns", ID: "job"})
 	step("after its end", Ping{}, "[registered]", 9000)
 
-	b.commit(&Grant{NS: "ns", ID: "job", TTL: 700, Spec: Spec{Owner: "ann", Service: "web"}}, &Evict{NS: "ns", ID: "job"})
-	want = Spec{Pinged: true}
+	b.commit(&Grant{NS: "ns", ID: "job", TTL: 700, Spec: lease.Spec{Owner: "ann", Service: "web"}}, &Evict{NS: "ns", ID: "job"})
+	want = lease.Spec{Pinged: true}
 	step("after a lease with an epoch", Ping{}, "[registered]", 5000)
 }
 
@@ -141,7 +142,7 @@ func TestEveryFailedPingMakesAnEvent(t *testing.T) {
 		t.Helper()
 		c.Failed, c.Reason = true, "exit code 7"
 		r, events := b.ping(c)
-		if end := r.Certificate; events != want || !end.Died() || end.Reason != c.Reason || end.Service != "cron" || end.TTL != 9000 || b.r.HasPinged() {
+		if end := r.EndRecord; events != want || !end.Died() || end.Reason != c.Reason || end.Service != "cron" || end.TTL != 9000 || b.r.Leases().HasPinged() {
 			t.Fatalf("events %s, want %s; %+v", events, want, end)
 		}
 	}
@@ -227,7 +228,7 @@ func TestPingsAndEpochsDoNotMix(t *testing.T) {
 	epoch := r.Lease.Epoch
 	out := b.commit(
 		&RenewNamed{"ns", "job", epoch, 1},
-		&Grant{NS: "ns", ID: "child", Spec: Spec{Parent: Parent{ID: "job", Epoch: epoch}}},
+		&Grant{NS: "ns", ID: "child", Spec: lease.Spec{Parent: lease.Parent{ID: "job", Epoch: epoch}}},
 		&Hold{Term: b.at.Term, NS: "ns", MaxMS: 1000, Burials: []Burial{{Epoch: epoch}}},
 	)
 	if out.Results[0].Code != core.NeedsPing || out.Results[1].Code != core.BadParent || len(out.Events) > 0 {
@@ -268,7 +269,7 @@ func TestPingedLeaseKeepsItsAge(t *testing.T) {
 			b.restart()
 		}
 		left := rest + (ttl-rest)%(days*time.Second)
-		if l, _ := b.r.Lease("ns", "job"); b.r.Remaining(l.Slot, b.mono) != left.Milliseconds() || l.Seq != 1 || l.RenewedAt != r.Lease.RenewedAt {
+		if l, _ := b.r.Leases().Get("ns", "job"); b.r.Remaining(l.Slot, b.mono) != left.Milliseconds() || l.Seq != 1 || l.RenewedAt != r.Lease.RenewedAt {
 			t.Errorf("TTL %v: %d ms remain of %+v", ttl, b.r.Remaining(l.Slot, b.mono), l)
 		}
 		passed, x := b.lead(time.Hour)
@@ -318,7 +319,7 @@ func TestPingedLeasesAreNeitherHeldNorSilent(t *testing.T) {
 		t.Errorf("silent before their TTL has passed: %+v", silent)
 	}
 	_, x := f.runUntilDue(time.Second) // fails on a hold
-	if f.apply(x); f.r.HasPinged() {
+	if f.apply(x); f.r.Leases().HasPinged() {
 		t.Errorf("%d of 40 expired", len(x.Burials))
 	}
 	for _, epoch := range f.epochs[1:] {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/owners"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func newPresenceBench(t testing.TB) *bench {
@@ -20,14 +21,14 @@ func newPresenceBench(t testing.TB) *bench {
 }
 
 func deviceOf(owner, id string) *Grant {
-	return &Grant{NS: "ns", ID: id, TTL: 10_000, Spec: Spec{Owner: owner}}
+	return &Grant{NS: "ns", ID: id, TTL: 10_000, Spec: lease.Spec{Owner: owner}}
 }
 
-func childOf(parent *Lease, id, service string) *Grant {
-	return &Grant{NS: "ns", ID: id, Spec: Spec{Service: service, Parent: Parent{ID: parent.ID, Epoch: parent.Epoch}}}
+func childOf(parent *lease.Lease, id, service string) *Grant {
+	return &Grant{NS: "ns", ID: id, Spec: lease.Spec{Service: service, Parent: lease.Parent{ID: parent.ID, Epoch: parent.Epoch}}}
 }
 
-func (b *bench) mustGrant(c *Grant) *Lease {
+func (b *bench) mustGrant(c *Grant) *lease.Lease {
 	b.t.Helper()
 	r := b.entry(c).Results[0]
 	if r.Code != core.OK {
@@ -59,16 +60,16 @@ func (b *bench) wantEvents(want string, commands ...Command) []Event {
 }
 
 func TestChildrenEndForTheCauseOfTheirParent(t *testing.T) {
-	for want, end := range map[string]func(*Lease) Command{
-		"left p, left c":       func(p *Lease) Command { return &Leave{NS: "ns", ID: "p", Epoch: p.Epoch} },
-		"evicted p, evicted c": func(*Lease) Command { return &Evict{NS: "ns", ID: "p"} },
-		"expired p, expired c": func(p *Lease) Command { return &Expire{Term: 1, Burials: []Burial{{Epoch: p.Epoch}}} },
-		"replaced p, left c":   func(*Lease) Command { return deviceOf("", "p") },
+	for want, end := range map[string]func(*lease.Lease) Command{
+		"left p, left c":       func(p *lease.Lease) Command { return &Leave{NS: "ns", ID: "p", Epoch: p.Epoch} },
+		"evicted p, evicted c": func(*lease.Lease) Command { return &Evict{NS: "ns", ID: "p"} },
+		"expired p, expired c": func(p *lease.Lease) Command { return &Expire{Term: 1, Burials: []Burial{{Epoch: p.Epoch}}} },
+		"replaced p, left c":   func(*lease.Lease) Command { return deviceOf("", "p") },
 	} {
 		b := newPresenceBench(t)
 		parent := b.mustGrant(deviceOf("", "p"))
 		c := childOf(parent, "c", "room")
-		c.Spec.Address, c.Spec.Tags, c.Spec.Meta = "10.0.0.1", []string{"t"}, []Pair{{"k", "v"}}
+		c.Spec.Address, c.Spec.Tags, c.Spec.Meta = "10.0.0.1", []string{"t"}, []lease.Pair{{Key: "k", Value: "v"}}
 		granted := b.mustGrant(c)
 		b.wantEvents(want, end(parent))
 		b.reload()
@@ -93,8 +94,8 @@ func TestCascadeSurvivesALoadAndSparesAChildThatWasRegisteredAgain(t *testing.T)
 	b.reload()
 	again := b.mustGrant(childOf(fresh, batch.Grants[2*cascadeStep+1].ID, "sensors"))
 	b.wantEvents(fmt.Sprint("left d", 2*cascadeStep), &Check{})
-	if left := slices.Collect(b.r.Children(fresh.Epoch)); len(left) != 1 || left[0].Epoch != again.Epoch || b.r.Len() != 2 || b.r.Cascading() {
-		t.Errorf("%d leases, and the children %+v", b.r.Len(), left)
+	if left := slices.Collect(b.r.Leases().Children(fresh.Epoch)); len(left) != 1 || left[0].Epoch != again.Epoch || b.r.Leases().Len() != 2 || b.r.Cascading() {
+		t.Errorf("%d leases, and the children %+v", b.r.Leases().Len(), left)
 	}
 }
 
@@ -116,7 +117,7 @@ func TestParentsEndRecordOutlastsItsChildren(t *testing.T) {
 				b.entry()
 				b.reload()
 				b.wantEvents(fmt.Sprint(want, " d", 3*cascadeStep), &Check{})
-				if _, kept := b.r.CertificateOf(parent.Epoch); kept {
+				if _, kept := b.r.EndRecordOf(parent.Epoch); kept {
 					t.Error("the parent's end record is kept after its last child has ended")
 				}
 			})
@@ -137,7 +138,7 @@ func TestGrantsWithTiesThatAreRefused(t *testing.T) {
 	}{
 		{childOf(child, "x", ""), core.BadParent},
 		{childOf(parent, "p", ""), core.BadParent},
-		{childOf(&Lease{ID: "p", Epoch: child.Epoch}, "x", ""), core.NoParent},
+		{childOf(&lease.Lease{ID: "p", Epoch: child.Epoch}, "x", ""), core.NoParent},
 		{foreign, core.NoParent},
 		{limited("x"), core.OverOwnerLimit},
 		{limited("c"), core.OK},
@@ -151,7 +152,7 @@ func TestGrantsWithTiesThatAreRefused(t *testing.T) {
 		t.Errorf("beyond the quota: code %d", r.Code)
 	}
 	old := newBenchAt(t, &SetRules{Level: core.PresenceRules - 1})
-	for _, c := range []Command{deviceOf("ann", "a"), &Txn{Then: []Command{deviceOf("ann", "a")}}, &Patch{Merge: &MetaMerge{}}} {
+	for _, c := range []Command{deviceOf("ann", "a"), &Txn{Then: []Command{deviceOf("ann", "a")}}, &Patch{Merge: &lease.MetaMerge{}}} {
 		if r := old.entry(c).Results[0]; r.Code != core.RulesTooOld {
 			t.Errorf("%T below the rules level: code %d", c, r.Code)
 		}
@@ -172,17 +173,17 @@ func TestAnOwnerHasAtMostMaxDevices(t *testing.T) {
 func TestChildLivesByItsParentsHeartbeatsOrItsOwnTTL(t *testing.T) {
 	f := newFleet(t, 1)
 	f.apply(&SetRules{Level: core.PresenceRules})
-	parent := &Lease{ID: "w0000", Epoch: f.epochs[0]}
+	parent := &lease.Lease{ID: "w0000", Epoch: f.epochs[0]}
 	flag := childOf(parent, "flag", "room")
 	flag.TTL = 600
 	f.apply(childOf(parent, "member", "room"), flag)
 	f.runFor(5 * time.Second)
-	member, alive := f.r.Lease("ns", "member")
-	own, _ := f.r.Lease("ns", "w0000")
+	member, alive := f.r.Leases().Get("ns", "member")
+	own, _ := f.r.Leases().Get("ns", "w0000")
 	if !alive || member.TTL != own.TTL || member.RenewedAt != own.RenewedAt || f.r.Remaining(member.Slot, f.mono) != f.r.Remaining(own.Slot, f.mono) {
 		t.Errorf("the child is %+v beside %+v", member, own)
 	}
-	if ended, _ := f.r.Certificate("ns", "flag"); ended.Cause != CauseExpired || ended.WithParent {
+	if ended, _ := f.r.Certificate("ns", "flag"); ended.Cause != lease.CauseExpired || ended.WithParent {
 		t.Errorf("the flag ended as %+v", ended)
 	}
 }
@@ -193,23 +194,23 @@ func TestChildrenShareTheHoldOfTheirParentAndDoNotCountTowardsIt(t *testing.T) {
 	f := newFleet(t, 20, rule)
 	f.apply(&SetRules{Level: core.PresenceRules})
 	for i := range 200 {
-		c := childOf(&Lease{ID: "w0000", Epoch: f.epochs[0]}, fmt.Sprint("c", i), "sensors")
+		c := childOf(&lease.Lease{ID: "w0000", Epoch: f.epochs[0]}, fmt.Sprint("c", i), "sensors")
 		c.TTL = uint32(i%2) * 1000
 		f.apply(c)
 	}
 	f.setSilent(0, 20, true)
 	f.runFor(2 * time.Second)
-	child, _ := f.r.Lease("ns", "c1")
-	if f.countEvents(EventHeld) != 220 || f.r.Len() != 220 || f.r.Held() != 20 || !strings.HasPrefix(child.HeldReason, "20 of 20 ") {
-		t.Fatalf("%d held of %d: %+v", f.countEvents(EventHeld), f.r.Len(), child)
+	child, _ := f.r.Leases().Get("ns", "c1")
+	if f.countEvents(EventHeld) != 220 || f.r.Leases().Len() != 220 || f.r.Leases().CountHeld() != 20 || !strings.HasPrefix(child.HeldReason, "20 of 20 ") {
+		t.Fatalf("%d held of %d: %+v", f.countEvents(EventHeld), f.r.Leases().Len(), child)
 	}
 	if out := f.apply(&Renew{Beats: Beats{}.Append(child.Epoch, 1)}); len(out.Events) > 0 {
 		t.Errorf("a child has released itself: %+v", out.Events)
 	}
 	f.setSilent(0, 20, false)
 	f.runFor(time.Second)
-	if f.countEvents(EventReleased) != 220 || f.r.Len() != 220 {
-		t.Errorf("%d released, %d live", f.countEvents(EventReleased), f.r.Len())
+	if f.countEvents(EventReleased) != 220 || f.r.Leases().Len() != 220 {
+		t.Errorf("%d released, %d live", f.countEvents(EventReleased), f.r.Leases().Len())
 	}
 }
 
@@ -251,7 +252,7 @@ func TestLastSeenAndEndRecordsHaveLimitsOfTheirOwn(t *testing.T) {
 	b.entry(&Serve{Term: 1, ClusterID: "c", Retention: Retention{CertificateMax: 3}})
 	b.r.owners.LimitSightings(2, 4)
 	visit := func(ns, owner string) {
-		b.entry(&Grant{NS: ns, ID: owner, TTL: 1000, Spec: Spec{Owner: owner}}, &Evict{NS: ns, ID: owner})
+		b.entry(&Grant{NS: ns, ID: owner, TTL: 1000, Spec: lease.Spec{Owner: owner}}, &Evict{NS: ns, ID: owner})
 	}
 	seen := func(ns, owner string) bool { return b.r.Presence(ns, owner).LastSeen != 0 }
 	visit("quiet", "ann")
@@ -283,7 +284,7 @@ func TestLargeEndRecordsGiveWay(t *testing.T) {
 	b := newPresenceBench(t)
 	b.r.certificates.lists[0].detailBytes = maxDetailBytes - 250
 	for _, id := range []string{"a", "b", "c"} {
-		b.entry(&Grant{NS: "ns", ID: id, TTL: 1000, Spec: Spec{Address: strings.Repeat("x", 100)}}, &Evict{NS: "ns", ID: id})
+		b.entry(&Grant{NS: "ns", ID: id, TTL: 1000, Spec: lease.Spec{Address: strings.Repeat("x", 100)}}, &Evict{NS: "ns", ID: id})
 	}
 	if _, kept := b.r.Certificate("ns", "a"); kept || len(b.r.certificates.byEpoch) != 2 {
 		t.Errorf("%d end records are kept", len(b.r.certificates.byEpoch))
@@ -293,7 +294,7 @@ func TestLargeEndRecordsGiveWay(t *testing.T) {
 func TestLeaveIdleSparesARenewedLease(t *testing.T) {
 	b := newPresenceBench(t)
 	c := deviceOf("", "tab")
-	c.Spec.OnClose = OnClose{Leaves: true, GraceMS: 3000}
+	c.Spec.OnClose = lease.OnClose{Leaves: true, GraceMS: 3000}
 	tab, plain := b.mustGrant(c), b.grant("plain")
 	b.beat(tab.Epoch, 2)
 	b.wantEvents("", &LeaveIdle{Leave: Leave{NS: "ns", ID: "tab", Epoch: tab.Epoch}, Seq: 1}, &LeaveIdle{Leave: Leave{NS: "ns", ID: "tab", Epoch: plain}, Seq: 2}, &LeaveIdle{Leave: Leave{NS: "ns", ID: "plain", Epoch: plain}, Seq: 0})
@@ -302,7 +303,7 @@ func TestLeaveIdleSparesARenewedLease(t *testing.T) {
 
 func drawPresenceCommand(t *rapid.T, s *State) Command {
 	id := rapid.SampledFrom([]string{"a", "b", "c", "d", "e"})
-	l, _ := s.Lease("ns", id.Draw(t, "lease"))
+	l, _ := s.Leases().Get("ns", id.Draw(t, "lease"))
 	burial := []Burial{{Epoch: l.Epoch, Seq: l.Seq}}
 	switch rapid.IntRange(0, 11).Draw(t, "command") {
 	case 0:
@@ -314,12 +315,12 @@ func drawPresenceCommand(t *rapid.T, s *State) Command {
 	case 3:
 		return &Renew{Beats: Beats{}.Append(l.Epoch, l.Seq+1)}
 	case 4:
-		return &Patch{NS: "ns", ID: l.ID, Epoch: l.Epoch, Merge: &MetaMerge{Set: drawMeta(t), Remove: []string{"k"}}}
+		return &Patch{NS: "ns", ID: l.ID, Epoch: l.Epoch, Merge: &lease.MetaMerge{Set: drawMeta(t), Remove: []string{"k"}}}
 	}
 	c := deviceOf(rapid.SampledFrom([]string{"", "ann", "bob"}).Draw(t, "owner"), id.Draw(t, "id"))
 	c.Spec.Service, c.Spec.OnClose.Leaves = someService.Draw(t, "service"), true
 	if l.Epoch != 0 && rapid.Bool().Draw(t, "child") {
-		c.Spec.Parent, c.TTL = Parent{ID: l.ID, Epoch: l.Epoch}, uint32(rapid.IntRange(0, 1).Draw(t, "seconds"))*1000
+		c.Spec.Parent, c.TTL = lease.Parent{ID: l.ID, Epoch: l.Epoch}, uint32(rapid.IntRange(0, 1).Draw(t, "seconds"))*1000
 	}
 	return &GrantBatch{Grants: []Grant{*c}}
 }
@@ -331,7 +332,7 @@ func TestPresenceFollowsFromTheLeases(t *testing.T) {
 		steady, loaded, online := newPresenceBench(t), newPresenceBench(t), map[string]bool{}
 		saved := &disk{records: make(map[string][]byte)}
 		for range 40 {
-			steady.r.families.step, loaded.r.families.step = 1, 1
+			steady.r.cascadeStep, loaded.r.cascadeStep = 1, 1
 			c := drawPresenceCommand(rt, steady.r.State)
 			loaded.entry(c)
 			saved.flush(loaded.r.State)
@@ -350,7 +351,7 @@ func TestPresenceFollowsFromTheLeases(t *testing.T) {
 				if ev.OwnerFirst {
 					online[ev.Lease.Spec.Owner] = true
 				}
-				if kept := logged[i]; kept.OwnerFirst != ev.OwnerFirst || kept.LastSeen != ev.LastSeen || !reflect.DeepEqual(kept.Certificate, ev.Certificate) {
+				if kept := logged[i]; kept.OwnerFirst != ev.OwnerFirst || kept.LastSeen != ev.LastSeen || !reflect.DeepEqual(kept.EndRecord, ev.EndRecord) {
 					rt.Fatalf("%+v is kept as %+v", ev, kept)
 				}
 			}
@@ -376,8 +377,8 @@ func checkPresence(rt *rapid.T, s *State, online map[string]bool) {
 		if l.Spec.Owner == "ann" {
 			anns++
 		}
-		parent, _ := s.Lease("ns", l.Spec.Parent.ID)
-		if l.Spec.IsChild() && !s.Cascading() && (parent.Epoch != l.Spec.Parent.Epoch || (parent.State == Held) != (l.State == Held)) {
+		parent, _ := s.Leases().Get("ns", l.Spec.Parent.ID)
+		if l.Spec.IsChild() && !s.Cascading() && (parent.Epoch != l.Spec.Parent.Epoch || (parent.State == lease.Held) != (l.State == lease.Held)) {
 			rt.Fatalf("%+v does not follow %+v", l, parent)
 		}
 	}
@@ -398,7 +399,7 @@ func BenchmarkCascade(b *testing.B) {
 		}
 		r.entry(batch)
 		b.StartTimer()
-		for r.entry(&Leave{NS: "ns", ID: "gateway", Epoch: parent.Epoch}); r.r.Len() > 0; {
+		for r.entry(&Leave{NS: "ns", ID: "gateway", Epoch: parent.Epoch}); r.r.Leases().Len() > 0; {
 			r.entry()
 		}
 	}

@@ -6,8 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/hold"
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Protection is a rule by which the leases of a scope are held instead of buried. It applies
@@ -87,7 +86,7 @@ func (s *scope) reason() string {
 	}
 	reason := fmt.Sprintf("%d of %d leases of %s fell silent within %v", s.silent, s.population, whose, s.Window.Round(time.Millisecond))
 	if s.Fallback {
-		return reason[:min(len(reason), hold.MaxReason-len(fallbackNote))] + fallbackNote
+		return reason[:min(len(reason), lease.MaxHoldReason-len(fallbackNote))] + fallbackNote
 	}
 	return reason
 }
@@ -142,9 +141,6 @@ func (g *guard) protects(slot uint32) bool {
 	return len(g.scopes) > 0 && g.scopeOf(g.serviceOf(slot)) != nil && !l.IsContender() && l.IsProtectable()
 }
 
-// isProtectable is leases.Lease.IsProtectable for a copy.
-func (l *Lease) isProtectable() bool { return !l.Spec.IsChild() && !l.Spec.Pinged && !l.ByTicket() }
-
 // decisionPending tells whether an earlier decision has not been applied yet. Until then the
 // leases cannot be counted. If the decision got lost, the guard waits only for timeout.
 func (g *guard) decisionPending(now, timeout LeaseTime) bool {
@@ -156,7 +152,7 @@ func (g *guard) awaitDecision(epoch uint64, now LeaseTime) { g.awaited, g.since 
 // countSilent counts the silent leases of every scope that has due leases.
 func (g *guard) countSilent(now LeaseTime, clusterMS uint64) {
 	for _, slot := range g.due {
-		if s := g.scopeOf(g.serviceOf(slot)); g.state.leases.At(slot).State != leases.Held {
+		if s := g.scopeOf(g.serviceOf(slot)); g.state.leases.At(slot).State != lease.Held {
 			s.due++
 		}
 	}
@@ -197,8 +193,8 @@ func (g *guard) countLeases(s *scope) (living, held int) {
 // decide decides about one due lease, after countSilent.
 func (g *guard) decide(slot uint32, clusterMS uint64) verdict {
 	name := g.serviceOf(slot)
-	s, h := g.scopeOf(name), g.state.holds.Of(name.ns, name.service)
-	switch held := g.state.leases.At(slot).State == leases.Held; {
+	s, h := g.scopeOf(name), g.state.leases.HoldOf(name.ns, name.service)
+	switch held := g.state.leases.At(slot).State == lease.Held; {
 	case h != nil && h.HasEnded(clusterMS), !s.tripped:
 		return buries
 	case !held:
@@ -226,7 +222,7 @@ func (g *guard) noteApplied(e *Entry, out *Outcome) {
 		return
 	}
 	for i := range out.Events {
-		if ev := &out.Events[i]; ev.Type == EventExpired && ev.Before.isProtectable() && !slices.Contains(out.Locks, core.Identity{NS: ev.NS, ID: ev.ID}) {
+		if ev := &out.Events[i]; ev.Type == EventExpired && ev.Before.IsProtectable() && !slices.Contains(out.Locks, core.Identity{NS: ev.NS, ID: ev.ID}) {
 			if s := g.scopeOf(serviceName{ev.NS, ev.Service}); s != nil {
 				s.expired.add(g.state.core.ClusterMS)
 			}

@@ -6,11 +6,11 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/hold"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestFallbackMarksHeldLeasesAndTheirChildren(t *testing.T) {
-	for _, service := range []string{"web", strings.Repeat("s", hold.MaxReason-30)} {
+	for _, service := range []string{"web", strings.Repeat("s", lease.MaxHoldReason-30)} {
 		for _, fallback := range []bool{false, true} {
 			rule := third
 			rule.Service, rule.MinPopulation, rule.Fallback = service, 2, fallback
@@ -19,14 +19,14 @@ func TestFallbackMarksHeldLeasesAndTheirChildren(t *testing.T) {
 			f.silent = []bool{true, true}
 			f.grantLease(0, service)
 			f.grantLease(1, service)
-			f.apply(&Grant{NS: "ns", ID: "child", Spec: Spec{Service: "db", Parent: Parent{ID: "w0000", Epoch: f.epochs[0]}}})
+			f.apply(&Grant{NS: "ns", ID: "child", Spec: lease.Spec{Service: "db", Parent: lease.Parent{ID: "w0000", Epoch: f.epochs[0]}}})
 			f.runFor(2000 * ms)
 			leases := f.r.List(Query{NS: "ns", Limit: 10}).Leases
 			if len(leases) != 3 {
 				t.Fatalf("%d leases are left, want 3", len(leases))
 			}
 			for _, l := range leases {
-				if l.State != Held || wire.IsFallback(l.HeldReason) != fallback {
+				if l.State != lease.Held || wire.IsFallback(l.HeldReason) != fallback {
 					t.Errorf("fallback=%t: %s is %v: %q", fallback, l.ID, l.State, l.HeldReason)
 				}
 			}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -47,7 +48,7 @@ func newFleet(t *testing.T, n int, rules ...Protection) *fleet {
 // grantLease grants lease i.
 func (f *fleet) grantLease(i int, service string) {
 	f.t.Helper()
-	out := f.apply(&Grant{NS: "ns", ID: fmt.Sprintf("w%04d", i), TTL: 1000, Spec: Spec{Service: service}})
+	out := f.apply(&Grant{NS: "ns", ID: fmt.Sprintf("w%04d", i), TTL: 1000, Spec: lease.Spec{Service: service}})
 	f.epochs = append(f.epochs, out.Results[0].Lease.Epoch)
 }
 
@@ -155,7 +156,7 @@ func (f *fleet) countEvents(kind EventType) (n int) {
 func (f *fleet) checkCounts(held, buried, released int) {
 	f.t.Helper()
 	if h, b, r := f.countEvents(EventHeld), f.countEvents(EventExpired), f.countEvents(EventReleased); h != held || b != buried || r != released {
-		f.t.Fatalf("at %v: %d held, %d buried, %d released, want %d, %d, %d (%+v)", f.mono, h, b, r, held, buried, released, f.r.Holds(f.r.core.ClusterMS))
+		f.t.Fatalf("at %v: %d held, %d buried, %d released, want %d, %d, %d (%+v)", f.mono, h, b, r, held, buried, released, f.r.Leases().Holds(f.r.core.ClusterMS))
 	}
 }
 
@@ -293,8 +294,8 @@ func TestNobodyWhoLeavesIsHeldBack(t *testing.T) {
 	f.setSilent(0, 40, true)
 	f.runFor(1500 * ms)
 	f.apply(&Leave{NS: "ns", ID: "w0000", Epoch: f.epochs[0]}, &Evict{NS: "ns", ID: "w0001"}, &Grant{NS: "ns", ID: "w0002", TTL: 10_000})
-	if f.countEvents(EventLeft) != 1 || f.countEvents(EventEvicted) != 1 || f.countEvents(EventReplaced) != 1 || f.r.Held() != 37 {
-		t.Errorf("%d held after %+v", f.r.Held(), f.seen[len(f.seen)-3:])
+	if f.countEvents(EventLeft) != 1 || f.countEvents(EventEvicted) != 1 || f.countEvents(EventReplaced) != 1 || f.r.Leases().CountHeld() != 37 {
+		t.Errorf("%d held after %+v", f.r.Leases().CountHeld(), f.seen[len(f.seen)-3:])
 	}
 	f.runFor(100 * ms)
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Replica is one node's copy of the state, together with the node's own judge. It has no
@@ -73,7 +73,7 @@ func (r *Replica) Loaded() error {
 	if err := r.State.Loaded(); err != nil {
 		return fmt.Errorf("replica: %w", err)
 	}
-	r.leases.Each(func(slot uint32, l *leases.Lease) { r.deadlines.startLoaded(slot, l.TTL) })
+	r.leases.Each(func(slot uint32, l *lease.Live) { r.deadlines.startLoaded(slot, l.TTL) })
 	r.applied, r.deadlines.lastEntry = r.deadlines.clock.now, r.deadlines.now()
 	return nil
 }

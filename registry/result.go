@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -20,18 +21,18 @@ type Result struct {
 	Revision uint64
 	// Lease is the lease after a Grant or a Patch (also a repeated one). With Taken it
 	// is the lease that has the id.
-	Lease *Lease
+	Lease *lease.Lease
 	// Previous is set if a Patch or a Ping has changed the traffic of a lease within its epoch, from rules
 	// level 6. It has only the former state, status of the check, address, port, tags and meta "weight".
-	Previous *Lease
+	Previous *lease.Lease
 	// Created says that the id was not alive before a Grant.
 	Created bool
 	// ReplacedEpoch is the epoch that a Grant took over (for a repeated Grant, that the
 	// first one took over), else 0.
 	ReplacedEpoch uint64
-	// Certificate is the certificate of the lease that a Leave or an Evict ended, or of
+	// EndRecord is the certificate of the lease that a Leave or an Evict ended, or of
 	// the epoch that had ended before (code Ended).
-	Certificate  *Certificate
+	EndRecord    *lease.EndRecord
 	CurrentEpoch uint64 // with Superseded
 	CurrentSeq   uint64 // with StaleSequence
 	// Pending is how many messages wait for the id, after a Grant.
@@ -113,7 +114,7 @@ func DecodeResults(data []byte) ([]Result, error) {
 const (
 	resultLease = 1 << iota
 	resultCreated
-	resultCertificate
+	resultEndRecord
 	resultMail
 	resultFanout
 	resultPrevious
@@ -125,16 +126,16 @@ const resultSizeMin = 10
 
 func appendResult(dst []byte, t *Result) []byte {
 	dst = append(dst, byte(t.Code), record.Bit(t.Lease != nil, resultLease)|
-		record.Bit(t.Created, resultCreated)|record.Bit(t.Certificate != nil, resultCertificate)|
+		record.Bit(t.Created, resultCreated)|record.Bit(t.EndRecord != nil, resultEndRecord)|
 		record.Bit(t.Mail != nil, resultMail)|record.Bit(t.Fanout != nil, resultFanout)|
 		record.Bit(t.Previous != nil, resultPrevious))
 	dst = record.AppendUvarints(dst, t.Revision, t.ReplacedEpoch, t.CurrentEpoch, t.CurrentSeq, uint64(t.Buried), uint64(t.Pending))
 	dst = binary.AppendVarint(dst, t.RemainingMS)
 	if t.Lease != nil {
-		dst = appendLease(dst, t.Lease)
+		dst = lease.AppendLease(dst, t.Lease)
 	}
-	if t.Certificate != nil {
-		dst = appendCertificate(dst, t.Certificate)
+	if t.EndRecord != nil {
+		dst = lease.AppendEndRecord(dst, t.EndRecord)
 	}
 	if t.Mail != nil {
 		dst = appendMailResult(dst, t.Mail)
@@ -143,7 +144,7 @@ func appendResult(dst []byte, t *Result) []byte {
 		dst = mail.Fanout(*t.Fanout).Append(dst)
 	}
 	if t.Previous != nil {
-		dst = appendLease(dst, t.Previous)
+		dst = lease.AppendLease(dst, t.Previous)
 	}
 	return appendBeatResults(dst, t.Beats)
 }
@@ -157,10 +158,10 @@ func (r *reader) result() Result {
 	t.Buried, t.Pending = int(r.Uvarint32()), int(r.Uvarint32())
 	t.RemainingMS = r.Varint()
 	if carried&resultLease != 0 {
-		t.Lease = new(r.lease())
+		t.Lease = new(lease.ReadLease(&r.Reader))
 	}
-	if carried&resultCertificate != 0 {
-		t.Certificate = new(r.certificate())
+	if carried&resultEndRecord != 0 {
+		t.EndRecord = new(lease.ReadEndRecord(&r.Reader))
 	}
 	if carried&resultMail != 0 {
 		t.Mail = r.mailResult()
@@ -169,7 +170,7 @@ func (r *reader) result() Result {
 		t.Fanout = new(Fanout(mail.ReadFanout(&r.Reader)))
 	}
 	if carried&resultPrevious != 0 {
-		t.Previous = new(r.lease())
+		t.Previous = new(lease.ReadLease(&r.Reader))
 	}
 	t.Beats = r.beatResults()
 	return t

@@ -5,16 +5,11 @@ import (
 
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // A room and a service may have the same name, but have no lease in common. The personal leases
 // of a name are the room, and tickets reach no others.
-
-// IsPersonal reports whether the lease stands for a person: it has an owner other than its id, and no
-// port. A lease that owns itself is a device of a fleet. Discovery sends requests to a lease with a
-// port, whoever owns it.
-func (l *Lease) IsPersonal() bool { return leases.IsPersonal(l.ID, l.Spec.Owner, l.Spec.Port) }
 
 // RoomCount is Count for the personal leases of a service.
 func (s *State) RoomCount(ns, room string) (c Count) {
@@ -38,8 +33,8 @@ func (s *State) IsClosedToTickets(ns, id string) bool {
 	}
 
 	ended, known := s.Certificate(ns, id)
-	owner := ended.details.Ties().Owner
-	return known && (!leases.IsPersonal(id, owner, ended.port) || !ticketid.Matches(id, owner))
+	owner := ended.Details.Relations().Owner
+	return known && (!lease.IsPersonal(id, owner, ended.Port) || !ticketid.Matches(id, owner))
 }
 
 // audience says which leases of a service get a message to it.

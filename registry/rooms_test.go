@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 var annsTab = ticketid.Prefix("ann") + "d"
@@ -14,11 +15,11 @@ var annsTab = ticketid.Prefix("ann") + "d"
 func newSharedName(t *testing.T, rules uint32) ownerMail {
 	b := ownerMail{newBenchAt(t, &SetRules{Level: rules})}
 	b.join(annsTab+".room", b.expect(core.OK, deviceGrant(annsTab, "ann")))
-	b.expect(core.OK, grantInRoom("bot", Spec{Owner: "robot"}))
+	b.expect(core.OK, grantInRoom("bot", lease.Spec{Owner: "robot"}))
 	return b
 }
 
-func grantInRoom(id string, spec Spec) *Grant {
+func grantInRoom(id string, spec lease.Spec) *Grant {
 	spec.Service = "room"
 	return &Grant{NS: "ns", ID: id, TTL: 10_000, Spec: spec}
 }
@@ -27,9 +28,9 @@ func TestARoomAndAServiceShareNoMail(t *testing.T) {
 	b := newSharedName(t, core.RoomRules)
 	b.deliver(sentBy("token:t", toRoom(1)), 2, 0)
 
-	b.expect(core.OK, grantInRoom("plain", Spec{}))
-	b.expect(core.OK, grantInRoom("owned", Spec{Owner: "ann", Port: 80}))
-	b.expect(core.OK, grantInRoom("valve", Spec{Owner: "valve"}))
+	b.expect(core.OK, grantInRoom("plain", lease.Spec{}))
+	b.expect(core.OK, grantInRoom("owned", lease.Spec{Owner: "ann", Port: 80}))
+	b.expect(core.OK, grantInRoom("valve", lease.Spec{Owner: "valve"}))
 	b.deliver(sentBy("owner:ann", toRoom(2)), 2, 0)
 	b.deliver(sentBy("token:t", toRoom(3)), 4, 0)
 	b.deliver(toRoom(4), 4, 0)
@@ -43,7 +44,7 @@ func TestARoomAndAServiceShareNoMail(t *testing.T) {
 
 func TestMailReachesAllLeasesOfANameBelowRoomRules(t *testing.T) {
 	b := newSharedName(t, core.RoomRules-1)
-	b.expect(core.OK, grantInRoom("plain", Spec{}))
+	b.expect(core.OK, grantInRoom("plain", lease.Spec{}))
 	b.deliver(sentBy("owner:ann", toRoom(1)), 3, 0)
 	b.deliver(sentBy("token:t", toRoom(2)), 3, 0)
 }
@@ -58,13 +59,13 @@ func TestARoomAndAServiceHaveTheirOwnLimitOfRecipients(t *testing.T) {
 	}
 
 	b := newSharedName(t, core.RoomRules)
-	b.expect(core.OK, grantInRoom("plain", Spec{}))
-	b.expect(core.OK, crowd(func(name string) *Grant { return grantInRoom(ticketid.Prefix(name)+"d", Spec{Owner: name}) }))
+	b.expect(core.OK, grantInRoom("plain", lease.Spec{}))
+	b.expect(core.OK, crowd(func(name string) *Grant { return grantInRoom(ticketid.Prefix(name)+"d", lease.Spec{Owner: name}) }))
 	b.expect(core.TooManyRecipients, sentBy("owner:ann", toRoom(1)))
 	b.deliver(sentBy("token:t", toRoom(2)), 2, 0)
 
 	b = newSharedName(t, core.RoomRules)
-	b.expect(core.OK, crowd(func(name string) *Grant { return grantInRoom(name, Spec{}) }))
+	b.expect(core.OK, crowd(func(name string) *Grant { return grantInRoom(name, lease.Spec{}) }))
 	b.deliver(sentBy("owner:ann", toRoom(1)), 2, 0)
 	b.expect(core.TooManyRecipients, sentBy("token:t", toRoom(2)))
 }
@@ -80,23 +81,23 @@ func TestRoomCountFollowsPorts(t *testing.T) {
 		return r
 	}
 
-	step(grantInRoom("plain", Spec{}), Count{Leases: 2, Owners: 2})
-	step(grantInRoom("bot-2", Spec{Owner: "robot", Port: 80}), Count{Leases: 2, Owners: 2})
-	epoch := step(grantInRoom("eve", Spec{Owner: "eva", Port: 80}), Count{Leases: 2, Owners: 2}).Lease.Epoch
+	step(grantInRoom("plain", lease.Spec{}), Count{Leases: 2, Owners: 2})
+	step(grantInRoom("bot-2", lease.Spec{Owner: "robot", Port: 80}), Count{Leases: 2, Owners: 2})
+	epoch := step(grantInRoom("eve", lease.Spec{Owner: "eva", Port: 80}), Count{Leases: 2, Owners: 2}).Lease.Epoch
 	step(&Patch{NS: "ns", ID: "eve", Epoch: epoch, Port: new(uint16(0))}, Count{Leases: 3, Owners: 3})
 	step(&Patch{NS: "ns", ID: "eve", Epoch: epoch, Port: new(uint16(81))}, Count{Leases: 2, Owners: 2})
 	step(&Evict{NS: "ns", ID: "eve"}, Count{Leases: 2, Owners: 2})
 	step(&Evict{NS: "ns", ID: "bot"}, Count{Leases: 1, Owners: 1})
-	step(grantInRoom("bot-2", Spec{Owner: "robot"}), Count{Leases: 2, Owners: 2})
+	step(grantInRoom("bot-2", lease.Spec{Owner: "robot"}), Count{Leases: 2, Owners: 2})
 }
 
 func TestAMembershipDoesNotWriteTheMetaOfItsOwnersInstance(t *testing.T) {
 	b := newSharedName(t, core.RoomRules)
-	b.expect(core.OK, grantInRoom("owned", Spec{Owner: "ann", Port: 80, Meta: []Pair{{"version", "1"}}}))
-	device := Parent{ID: annsTab, Epoch: b.r.EpochOf("ns", annsTab)}
-	b.expect(core.OK, grantInRoom(annsTab+".tab", Spec{Parent: device, Meta: []Pair{{"version", "2"}}}))
+	b.expect(core.OK, grantInRoom("owned", lease.Spec{Owner: "ann", Port: 80, Meta: []lease.Pair{{Key: "version", Value: "1"}}}))
+	device := lease.Parent{ID: annsTab, Epoch: b.r.Leases().EpochOf("ns", annsTab)}
+	b.expect(core.OK, grantInRoom(annsTab+".tab", lease.Spec{Parent: device, Meta: []lease.Pair{{Key: "version", Value: "2"}}}))
 
-	if l, _ := b.r.Lease("ns", "owned"); l.Spec.Meta[0].Value != "1" {
+	if l, _ := b.r.Leases().Get("ns", "owned"); l.Spec.Meta[0].Value != "1" {
 		t.Errorf("got the meta %v, want version 1", l.Spec.Meta)
 	}
 }

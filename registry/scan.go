@@ -3,7 +3,7 @@ package registry
 import (
 	"time"
 
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Scans read all leases or mailboxes in steps, so that the owner of a replica can apply
@@ -30,7 +30,7 @@ func (r *Replica) ScanSilent(from int, mono time.Duration, found []SilentLease) 
 	next = min(from+leaseScanStep, end)
 	for slot := uint32(from); slot < uint32(next); slot++ {
 		l := r.leases.At(slot)
-		if l.Epoch == 0 || l.State == leases.Held || l.FollowsParent() {
+		if l.Epoch == 0 || l.State == lease.Held || l.FollowsParent() {
 			continue
 		}
 		if remaining := r.deadlines.remainingFrom(slot, now); remaining < 0 || 2*remaining < int64(l.TTL) && !l.IsPinged() {

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/rollcall/rollcall/registry/internal/digest"
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -26,7 +26,7 @@ type Sieve struct {
 
 // sieveCondition asks for one of some values of an attribute.
 type sieveCondition struct {
-	kind leases.Attribute
+	kind lease.Attribute
 	keys []uint32 // sorted
 }
 
@@ -42,22 +42,22 @@ type Interest struct {
 func NewSieve(in Interest) *Sieve {
 	sv := &Sieve{ns: in.NS, prefix: in.Prefix}
 	sv.require(byID, in.IDs...)
-	sv.require(leases.ByOwner, in.Owners...)
-	sv.requireIfSet(leases.ByService, in.Service)
+	sv.require(lease.ByOwner, in.Owners...)
+	sv.requireIfSet(lease.ByService, in.Service)
 	for _, tag := range in.Tags {
-		sv.require(leases.ByTag, tag)
+		sv.require(lease.ByTag, tag)
 	}
 	if n := len(in.Prefix); n > 0 {
 		sv.require(byPrefix, in.Prefix[:1<<(bits.Len(uint(n))-1)])
 	}
 	if len(sv.conditions) == 0 { // every key includes the namespace
-		sv.require(leases.ByNamespace, "")
+		sv.require(lease.ByNamespace, "")
 	}
 	return sv
 }
 
 // require adds the condition that an attribute has one of the values, unless there are none.
-func (sv *Sieve) require(kind leases.Attribute, values ...string) {
+func (sv *Sieve) require(kind lease.Attribute, values ...string) {
 	if len(values) == 0 {
 		return
 	}
@@ -69,7 +69,7 @@ func (sv *Sieve) require(kind leases.Attribute, values ...string) {
 	sv.conditions = append(sv.conditions, sieveCondition{kind, keys})
 }
 
-func (sv *Sieve) requireIfSet(kind leases.Attribute, value string) {
+func (sv *Sieve) requireIfSet(kind lease.Attribute, value string) {
 	if value != "" {
 		sv.require(kind, value)
 	}
@@ -84,7 +84,7 @@ func sieveKey(ns, value string) uint32 {
 
 // The attributes that a Sieve has beside those of the lease table.
 const (
-	byID     = leases.LastAttribute + 1 + iota
+	byID     = lease.LastAttribute + 1 + iota
 	byPrefix // the first 1, 2, 4, 8 and so on bytes of the id
 	byType   // of the event
 
@@ -114,7 +114,7 @@ const blockSize = eventChunk
 
 // block is a run of events or end records.
 type block interface {
-	appendKeys(dst []uint32, kind leases.Attribute) []uint32
+	appendKeys(dst []uint32, kind lease.Attribute) []uint32
 }
 
 // rulesOut reports whether no record of a full block passes. work is in records that were read.
@@ -153,21 +153,21 @@ func (sv *Sieve) passes(e eventRecord) bool {
 }
 
 // appendKeys appends the keys of an attribute, for the lease before the event and after it.
-func (e eventRecord) appendKeys(dst []uint32, kind leases.Attribute) []uint32 {
+func (e eventRecord) appendKeys(dst []uint32, kind lease.Attribute) []uint32 {
 	c := record.Cutter(e)
 	c.Uvarint()
 	c.Varint()
 	ns, id := c.Text(), c.Text()
-	add := func(of leases.Attribute, value string) {
+	add := func(of lease.Attribute, value string) {
 		if of == kind {
 			dst = append(dst, sieveKey(ns, value))
 		}
 	}
-	add(leases.ByNamespace, "")
+	add(lease.ByNamespace, "")
 	for n := 1; n <= len(id) && kind == byPrefix; n *= 2 {
 		add(byPrefix, id[:n])
 	}
-	if add(byID, id); kind == leases.ByNamespace || kind == byID || kind == byPrefix {
+	if add(byID, id); kind == lease.ByNamespace || kind == byID || kind == byPrefix {
 		return dst
 	}
 	t, carried := EventType(c[0]), c[1]
@@ -188,28 +188,28 @@ func (e eventRecord) appendKeys(dst []uint32, kind leases.Attribute) []uint32 {
 	return dst
 }
 
-// specAttributes reads what appendSpec wrote.
-func specAttributes(c *record.Cutter, add func(leases.Attribute, string)) {
-	add(leases.ByService, c.Text())
+// specAttributes reads what AppendSpec wrote.
+func specAttributes(c *record.Cutter, add func(lease.Attribute, string)) {
+	add(lease.ByService, c.Text())
 	c.Text()
 	port := c.Uvarint()
 	for n := c.Uvarint(); n > 0; n-- {
-		add(leases.ByTag, c.Text())
+		add(lease.ByTag, c.Text())
 	}
 	for n := 2 * c.Uvarint(); n > 0; n-- {
 		c.Text()
 	}
-	if port < specTies {
+	if port < lease.PortWithRelations {
 		return
 	}
-	ties := leases.CutTies(c)
-	add(leases.ByOwner, ties.Owner)
-	if add(leases.ByParent, ties.Parent.ID); ties.Check.Critical {
+	ties := lease.CutRelations(c)
+	add(lease.ByOwner, ties.Owner)
+	if add(lease.ByParent, ties.Parent.ID); ties.Check.Critical {
 		add(byType, typeCritical)
 	}
 }
 
-func (b *eventBlock) appendKeys(dst []uint32, kind leases.Attribute) []uint32 {
+func (b *eventBlock) appendKeys(dst []uint32, kind lease.Attribute) []uint32 {
 	for i := range b.events {
 		if e := b.events[i].record; e != "" { // else it is forgotten
 			dst = e.appendKeys(dst, kind)
@@ -219,22 +219,22 @@ func (b *eventBlock) appendKeys(dst []uint32, kind leases.Attribute) []uint32 {
 }
 
 // appendKeys knows no byPrefix, for which no reader of end records asks.
-func (b *endBlock) appendKeys(dst []uint32, kind leases.Attribute) []uint32 {
+func (b *endBlock) appendKeys(dst []uint32, kind lease.Attribute) []uint32 {
 	for c := b.last; c != nil && c.block == b; c = c.previous {
-		add := func(of leases.Attribute, value, _ string) bool {
+		add := func(of lease.Attribute, value, _ string) bool {
 			if of == kind {
 				dst = append(dst, sieveKey(c.NS, value))
 			}
 			return true
 		}
-		add(leases.ByNamespace, "", "")
+		add(lease.ByNamespace, "", "")
 		add(byID, c.ID, "")
-		add(leases.ByService, c.Service, "")
-		if add(byType, c.Cause.eventType().String(), ""); c.Died() {
+		add(lease.ByService, c.Service, "")
+		if add(byType, eventTypeOf(c.Cause).String(), ""); c.Died() {
 			add(byType, typeDied, "")
 		}
-		if c.details != "" && (kind == leases.ByTag || kind == leases.ByOwner || kind == leases.ByParent) {
-			c.details.Attributes(add)
+		if c.Details != "" && (kind == lease.ByTag || kind == lease.ByOwner || kind == lease.ByParent) {
+			c.Details.Attributes(add)
 		}
 	}
 	return dst

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func newBenchKeeping(t *testing.T, events uint32) *bench {
@@ -30,7 +31,7 @@ func (b *bench) churn(random *rand.Rand, commands int) {
 		var entry []Command
 		for range 50 {
 			ns, id := pick("ns"), pick(fmt.Sprint("id", random.IntN(20)))
-			spec := Spec{Service: pick("web"), Owner: pick(""), Tags: []string{"a", pick("b")}, Meta: []Pair{{"k", "v"}}}
+			spec := lease.Spec{Service: pick("web"), Owner: pick(""), Tags: []string{"a", pick("b")}, Meta: []lease.Pair{{Key: "k", Value: "v"}}}
 			if entry = append(entry, &Grant{NS: ns, ID: id, TTL: 10_000, Spec: spec}); pick("") != "" {
 				entry = append(entry, &Evict{NS: ns, ID: id})
 			}
@@ -46,14 +47,14 @@ func TestASievePassesExactlyTheEventsOfItsInterest(t *testing.T) {
 	all, _ := b.r.EventsAfter(start, math.MaxInt32)
 	for _, c := range []struct {
 		Interest
-		wants func(*Lease) bool
+		wants func(*lease.Lease) bool
 	}{
-		{Interest{NS: "rare"}, func(*Lease) bool { return true }},
-		{Interest{NS: "ns", Service: "rare"}, func(l *Lease) bool { return l.Spec.Service == "rare" }},
-		{Interest{NS: "ns", Prefix: "rar"}, func(l *Lease) bool { return l.ID == "rare" }},
-		{Interest{NS: "ns", IDs: []string{"absent", "rare"}}, func(l *Lease) bool { return l.ID == "rare" }},
-		{Interest{NS: "ns", Owners: []string{"rare", "absent"}}, func(l *Lease) bool { return l.Spec.Owner == "rare" }},
-		{Interest{NS: "ns", Tags: []string{"a", "rare"}}, func(l *Lease) bool { return l.Spec.Tags[1] == "rare" }},
+		{Interest{NS: "rare"}, func(*lease.Lease) bool { return true }},
+		{Interest{NS: "ns", Service: "rare"}, func(l *lease.Lease) bool { return l.Spec.Service == "rare" }},
+		{Interest{NS: "ns", Prefix: "rar"}, func(l *lease.Lease) bool { return l.ID == "rare" }},
+		{Interest{NS: "ns", IDs: []string{"absent", "rare"}}, func(l *lease.Lease) bool { return l.ID == "rare" }},
+		{Interest{NS: "ns", Owners: []string{"rare", "absent"}}, func(l *lease.Lease) bool { return l.Spec.Owner == "rare" }},
+		{Interest{NS: "ns", Tags: []string{"a", "rare"}}, func(l *lease.Lease) bool { return l.Spec.Tags[1] == "rare" }},
 	} {
 		want := slices.DeleteFunc(slices.Clone(all), func(e Event) bool {
 			return e.NS != c.NS || (e.Lease == nil || !c.wants(e.Lease)) && (e.Before == nil || !c.wants(e.Before))

@@ -4,13 +4,12 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/bans"
 	"github.com/rollcall/rollcall/registry/internal/digest"
-	"github.com/rollcall/rollcall/registry/internal/hold"
 	"github.com/rollcall/rollcall/registry/internal/incidents"
-	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/locks"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/owners"
 	"github.com/rollcall/rollcall/registry/internal/policy"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // State is the replicated state: live leases, certificates, the newest events, mailboxes,
@@ -26,12 +25,10 @@ type State struct {
 	check     checkpoint // of the last Check
 	unserved  bool       // restored, and no Serve since
 
-	leases       leases.Table
+	leases       lease.Table
 	certificates *certificates
-	holds        *hold.Table
 	events       eventLog
 	locks        *locks.Table
-	families     families
 	owners       *owners.Table
 
 	mail      *mail.Store
@@ -44,6 +41,8 @@ type State struct {
 	replay replay
 	entry  entryContext
 	timer  timer
+
+	cascadeStep int // see LimitCascade
 }
 
 // checkpoint is a digest and the index at which it was taken.
@@ -52,7 +51,7 @@ type checkpoint struct{ index, digest uint64 }
 // entryContext is what the commands of one entry share while it is applied.
 type entryContext struct {
 	proposer   string
-	moment     leases.Moment
+	moment     lease.Moment
 	wall       int64 // wall time for renewals; in a replay it differs from core.Wall
 	wallBefore int64 // core.Wall before this entry
 	again      bool  // the entry is replayed: only renewals have an effect
@@ -92,12 +91,12 @@ func (untimed) noteTakeover(uint32, uint64) {}
 func (untimed) noteRefusal(uint64)          {}
 
 func newState() *State {
-	s := &State{timer: untimed{}}
-	s.leases.Init(&s.core)
-	s.holds = hold.New(&s.core, &s.leases)
+	s := &State{timer: untimed{}, cascadeStep: cascadeStep}
+	s.leases.Init(&s.core, s)
 	s.events.init(s.leases.HashID)
-	s.locks, s.families, s.owners = locks.New(&s.core, &s.leases, blockingTime), newFamilies(), owners.New(&s.core)
-	s.certificates = newCertificates(&s.core, &s.families, &s.image, s.isDeclared)
+	s.locks = locks.New(&s.core, &s.leases, blockingTime)
+	s.owners = owners.New(&s.core)
+	s.certificates = newCertificates(&s.core, &s.leases.Reader, &s.image, s.isDeclared)
 	s.initTopics()
 	s.setRetention(Retention{})
 	return s
@@ -116,56 +115,8 @@ func (s *State) ClusterID() string { return s.clusterID }
 // Now returns the cluster time in milliseconds, and the wall time of the last entry.
 func (s *State) Now() (clusterMS uint64, wall int64) { return s.core.ClusterMS, s.core.Wall }
 
-// Len returns the number of live leases.
-func (s *State) Len() int { return s.leases.Len() }
-
-// Lease returns the live lease of an id.
-func (s *State) Lease(ns, id string) (Lease, bool) {
-	slot, ok := s.leases.FindID(ns, id)
-	if !ok {
-		return Lease{}, false
-	}
-	return s.leaseCopy(slot), true
-}
-
-// Holder returns the id that holds a live epoch. It does not allocate.
-func (s *State) Holder(epoch uint64) (ns, id string, ok bool) {
-	slot, ok := s.leases.FindEpoch(epoch)
-	if !ok {
-		return "", "", false
-	}
-	l := s.leases.At(slot)
-	return s.leases.Group(l.Group).NS(), l.ID(), true
-}
-
-// ServiceOf returns the service of a live epoch, or "".
-func (s *State) ServiceOf(epoch uint64) string {
-	slot, ok := s.leases.FindEpoch(epoch)
-	if !ok {
-		return ""
-	}
-	return s.leases.Group(s.leases.At(slot).Group).Service
-}
-
 // LastCheck returns the index of the last applied Check, and the digest at that index.
 func (s *State) LastCheck() (index, digest uint64) { return s.check.index, s.check.digest }
-
-// leaseCopy returns a copy of a live lease.
-func (s *State) leaseCopy(slot uint32) Lease {
-	l := s.leases.At(slot)
-	g := s.leases.Group(l.Group)
-	v := Lease{
-		NS: g.NS(), ID: l.ID(), State: LeaseState(l.State), Epoch: l.Epoch, Seq: l.Seq, TTL: l.TTL,
-		GrantedAt: l.Granted, RenewedAt: s.renewedAt(l), Renewals: l.Renewals, Missed: l.Missed(),
-		Revision: l.Revision, Slot: slot,
-	}
-	v.Spec.unpack(l.Packed.Details())
-	v.Spec.Service, v.Spec.Port = g.Service, l.Port
-	if l.State == leases.Held {
-		v.HeldReason, v.Resumes = s.heldReason(l), LeaseState(l.Resumes())
-	}
-	return v
-}
 
 // The digest is a sum of hashes, one for each live lease, certificate, hold, kept event,
 // message, mailbox, token, contender, blocked slot and sighting. So a change has to hash only what

@@ -3,7 +3,7 @@ package registry
 import (
 	"time"
 
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Fate is what has become of the holder of a lease that was taken over.
@@ -58,7 +58,7 @@ func (ts *takeovers) add(epoch uint64, t takeover) {
 // noteTakeover is called before a grant replaces the lease in slot. continues is Grant.Continues.
 func (d *Deadlines) noteTakeover(slot uint32, continues uint64) {
 	l := d.guard.state.leases.At(slot)
-	if l.IsPinged() || l.Ties().Owner != "" { // people and devices register again whenever they reconnect
+	if l.IsPinged() || l.Relations().Owner != "" { // people and devices register again whenever they reconnect
 		return
 	}
 
@@ -73,7 +73,7 @@ func (d *Deadlines) noteTakeover(slot uint32, continues uint64) {
 	d.takeovers.add(l.Epoch, t)
 }
 
-func sendsHeartbeats(l *leases.Lease) bool { return l.Seq > 0 && !l.FollowsParent() }
+func sendsHeartbeats(l *lease.Live) bool { return l.Seq > 0 && !l.FollowsParent() }
 
 // noteRefusal is called when a request is refused because its epoch has ended.
 func (d *Deadlines) noteRefusal(epoch uint64) {
@@ -106,7 +106,7 @@ func (s *State) noteRefusal(ns, id string, epoch uint64) {
 
 // isHolding reports whether protection holds the overdue leases of a service.
 func (g *guard) isHolding(name serviceName) bool {
-	h := g.state.holds.Of(name.ns, name.service)
+	h := g.state.leases.HoldOf(name.ns, name.service)
 	return h != nil && !h.HasEnded(g.state.core.ClusterMS)
 }
 

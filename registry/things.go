@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // This file has the facts by which a node tells people, devices, rooms, jobs and lone instances apart.
@@ -14,8 +14,8 @@ type OwnerTraits struct {
 	Presence
 	// IsDevice says that its name is also the id of its lease, or was when it was last seen. Other owners are people.
 	IsDevice bool
-	Devices  int   // 0 while it is invisible
-	Oldest   Lease // of those devices
+	Devices  int         // 0 while it is invisible
+	Oldest   lease.Lease // of those devices
 }
 
 // OwnerTraits describes an owner, or returns false if the owner is not listed.
@@ -24,7 +24,7 @@ func (s *State) OwnerTraits(ns, name string) (OwnerTraits, bool) {
 	t := OwnerTraits{Presence: s.Presence(ns, name), IsDevice: o.IsDevice()}
 	if t.Online {
 		slot, _ := s.leases.FindEpoch(o.Devices[0])
-		t.Devices, t.Oldest = len(o.Devices), s.leaseCopy(slot)
+		t.Devices, t.Oldest = len(o.Devices), s.leases.Copy(slot)
 	}
 	return t, t.Online || t.LastSeen != 0
 }
@@ -69,9 +69,9 @@ func (s *State) PeopleIn(ns, room string) []string {
 func (s *State) ScanLoneIDs(ns, after string) (ids []string, next string) {
 	const step = 4 * browseStep
 	seen := 0
-	s.leases.Visit(s.leases.SetOf(leases.ByNamespace, ns, "", ""), after, true, func(slot uint32, id string) bool {
+	s.leases.Visit(s.leases.SetOf(lease.ByNamespace, ns, "", ""), after, true, func(slot uint32, id string) bool {
 		l := s.leases.At(slot)
-		if g := s.leases.Group(l.Group); g.NS() == ns && g.Service == "" && l.Ties().Owner == "" {
+		if g := s.leases.Group(l.Group); g.NS() == ns && g.Service == "" && l.Relations().Owner == "" {
 			ids = append(ids, id)
 		}
 		if seen++; seen == step || len(ids) == browseStep {
@@ -85,7 +85,7 @@ func (s *State) ScanLoneIDs(ns, after string) (ids []string, next string) {
 // PingedIdentities is PingedIDs for all namespaces.
 func (s *State) PingedIdentities() (list []core.Identity) {
 	for epoch := range s.leases.Pings() {
-		ns, id, _ := s.Holder(epoch)
+		ns, id, _ := s.leases.Holder(epoch)
 		list = append(list, core.Identity{NS: ns, ID: id})
 	}
 	for who, c := range s.certificates.lists[pingedEnds].newest {
@@ -101,7 +101,7 @@ func (s *State) PingedIdentities() (list []core.Identity) {
 func (s *State) recallDevices() error {
 	for i := range s.certificates.lists {
 		for c := s.certificates.lists[i].oldest; c != nil; c = c.next {
-			if o := s.owners.Find(c.NS, c.ID); o.WasSeen() && c.details != "" && c.details.Ties().Owner == c.ID {
+			if o := s.owners.Find(c.NS, c.ID); o.WasSeen() && c.Details != "" && c.Details.Relations().Owner == c.ID {
 				s.owners.RecallDevice(o, c.Revision)
 			}
 		}
@@ -109,17 +109,9 @@ func (s *State) recallDevices() error {
 	return nil
 }
 
-// MetaValue returns the value of a key of the meta, or "".
-func (s *Spec) MetaValue(key string) string {
-	if i := slices.IndexFunc(s.Meta, func(p Pair) bool { return p.Key == key }); i >= 0 {
-		return s.Meta[i].Value
-	}
-	return ""
-}
-
 // LatestSpec returns the spec of the live lease of an id, or else that of its end record.
-func (s *State) LatestSpec(ns, id string) (Spec, bool) {
-	if l, lives := s.Lease(ns, id); lives {
+func (s *State) LatestSpec(ns, id string) (lease.Spec, bool) {
+	if l, lives := s.leases.Get(ns, id); lives {
 		return l.Spec, true
 	}
 
@@ -127,14 +119,6 @@ func (s *State) LatestSpec(ns, id string) (Spec, bool) {
 	spec, _ := c.Spec()
 	spec.Service = c.Service
 	return spec, ended
-}
-
-// LeaseRevision returns Lease.Revision for the live lease of an id, or 0.
-func (s *State) LeaseRevision(ns, id string) uint64 {
-	if slot, lives := s.leases.FindID(ns, id); lives {
-		return s.leases.At(slot).Revision
-	}
-	return 0
 }
 
 // LockHeldSince returns when the first holder of a lock acquired it, or 0 if this replica has not seen that.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // newVisitedFleet returns a fleet whose first leases are 20 instances. 80 leases of tickets follow,
@@ -16,7 +17,7 @@ func newVisitedFleet(t *testing.T, rule Protection) *fleet {
 	f := newFleet(t, 20, rule)
 	f.apply(&SetRules{Level: core.TicketRules})
 	for i := range 80 {
-		out := f.apply(&Grant{NS: "ns", ID: fmt.Sprint(ticketid.Prefix("eve"), i), TTL: 1000, Spec: Spec{Service: "web", Owner: "eve"}})
+		out := f.apply(&Grant{NS: "ns", ID: fmt.Sprint(ticketid.Prefix("eve"), i), TTL: 1000, Spec: lease.Spec{Service: "web", Owner: "eve"}})
 		f.epochs, f.seqs, f.silent = append(f.epochs, out.Results[0].Lease.Epoch), append(f.seqs, 0), append(f.silent, false)
 	}
 	return f
@@ -49,8 +50,8 @@ func TestHeldLeasesOfTicketsExpireAndCountForNothing(t *testing.T) {
 		hold.Burials = append(hold.Burials, Burial{Epoch: epoch})
 	}
 	f.setSilent(19, 100, true)
-	if f.apply(hold); f.r.Held() != 80 {
-		t.Fatalf("%d leases are held, want 80", f.r.Held())
+	if f.apply(hold); f.r.Leases().CountHeld() != 80 {
+		t.Fatalf("%d leases are held, want 80", f.r.Leases().CountHeld())
 	}
 	f.runFor(2 * time.Second)
 	f.checkCounts(80, 81, 0)
@@ -64,7 +65,7 @@ func TestContendersInTheIDSpaceOfTicketsPreventNoHold(t *testing.T) {
 	rule.Service = ""
 	f := newFleet(t, 20, rule)
 	f.apply(&SetRules{Level: core.TicketRules})
-	f.apply(&Contend{Grant: Grant{NS: "ns", ID: ticketid.Prefix("eve") + "lock:a", TTL: 60_000, Spec: Spec{Owner: "eve"}, IfAbsent: true}, Limit: 1})
+	f.apply(&Contend{Grant: Grant{NS: "ns", ID: ticketid.Prefix("eve") + "lock:a", TTL: 60_000, Spec: lease.Spec{Owner: "eve"}, IfAbsent: true}, Limit: 1})
 	f.setSilent(0, 20, true)
 	f.runFor(1500 * ms)
 	f.checkCounts(20, 0, 0)

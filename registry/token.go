@@ -75,7 +75,7 @@ func (*CreateToken) effect() effect { return changesRecords }
 func (c *CreateToken) size() int {
 	t := &c.Token
 	return namedSize(t.ID, t.Name) + len(t.Role) + len(t.Hash) + len(t.CreatedBy) +
-		stringsSize(t.Namespaces) + stringsSize(t.IDs) + stringsSize(t.Services) + stringsSize(t.SendTo)
+		record.StringsSize(t.Namespaces) + record.StringsSize(t.IDs) + record.StringsSize(t.Services) + record.StringsSize(t.SendTo)
 }
 
 func (c *CreateToken) encode(dst []byte) []byte {

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -230,12 +231,12 @@ func TestAnEvictionNamesItsToken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stored, _ := loaded.CertificateOf(epoch)
+	stored, _ := loaded.EndRecordOf(epoch)
 	events, _ := loaded.EventsAfter(epoch, 1)
-	for where, c := range map[string]*Certificate{
-		"result": forwarded[0].Certificate, "repeated result": forwarded[1].Certificate, "record": &stored, "event": events[0].Certificate,
+	for where, c := range map[string]*lease.EndRecord{
+		"result": forwarded[0].EndRecord, "repeated result": forwarded[1].EndRecord, "record": &stored, "event": events[0].EndRecord,
 	} {
-		if c.EvictedBy != "op" || c.Cause != CauseEvicted {
+		if c.EvictedBy != "op" || c.Cause != lease.CauseEvicted {
 			t.Errorf("the %s has %+v", where, c)
 		}
 	}

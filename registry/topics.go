@@ -6,6 +6,7 @@ import (
 	"github.com/rollcall/rollcall/registry/internal/incidents"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/policy"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -55,3 +56,6 @@ func (s *State) settleTopics() error {
 	}
 	return nil
 }
+
+// Leases returns the reader of the live leases.
+func (s *State) Leases() *lease.Reader { return &s.leases.Reader }

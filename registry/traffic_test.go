@@ -5,10 +5,11 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestPreviousTrafficReachesOnlyFollowersThatKnowIt(t *testing.T) {
-	before := Lease{ID: "a", State: Alive, Spec: Spec{Port: 80, Meta: []Pair{{Key: "load", Value: "7"}, {Key: "weight", Value: "3"}}}}
+	before := lease.Lease{ID: "a", State: lease.Alive, Spec: lease.Spec{Port: 80, Meta: []lease.Pair{{Key: "load", Value: "7"}, {Key: "weight", Value: "3"}}}}
 	moved, loaded := before, before
 	moved.Spec.Port, loaded.Spec.Meta = 81, before.Spec.Meta[1:]
 
@@ -23,7 +24,7 @@ func TestPreviousTrafficReachesOnlyFollowersThatKnowIt(t *testing.T) {
 		t.Errorf("other meta are no traffic, but got %+v", got)
 	}
 
-	want := &Lease{State: Alive, Spec: Spec{Port: 80, Meta: before.Spec.Meta[1:]}}
+	want := &lease.Lease{State: lease.Alive, Spec: lease.Spec{Port: 80, Meta: before.Spec.Meta[1:]}}
 	got, err := DecodeResults(AppendResults(nil, []Result{{Previous: s.previousTraffic(&before, &moved)}}))
 	if err != nil || !reflect.DeepEqual(got, []Result{{Previous: want}}) {
 		t.Errorf("got %+v, %v, want the previous lease %+v", got, err, want)

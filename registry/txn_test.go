@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestATxnHasAllOfItsEffectsOrNone(t *testing.T) {
@@ -17,7 +18,7 @@ func TestATxnHasAllOfItsEffectsOrNone(t *testing.T) {
 	b.wantCode(core.OK, &SetQuotas{Quotas{Leases: 1}})
 	b.wantCode(core.OverQuota, txn)
 	b.wantCode(core.OK, &SetQuotas{}, &RenewNamed{"ns", "a", epoch, 1}) // a renewal breaks no condition
-	if events := b.entry(txn).Events; len(events) != 2 || events[0].Type != EventLeft || events[1].Lease.State != Draining {
+	if events := b.entry(txn).Events; len(events) != 2 || events[0].Type != EventLeft || events[1].Lease.State != lease.Draining {
 		t.Fatalf("events: %+v", events)
 	}
 	b.wantCode(core.Superseded, txn)
@@ -26,7 +27,7 @@ func TestATxnHasAllOfItsEffectsOrNone(t *testing.T) {
 }
 
 func TestATxnDecodesOnlyWithGrantsPatchesAndLeaves(t *testing.T) {
-	txn := &Txn{[]Condition{{"ns", "a", 7}}, []Command{&Grant{ID: "b", Draining: true}, &Patch{ID: "c", State: new(Alive)}, &Leave{}}}
+	txn := &Txn{[]Condition{{"ns", "a", 7}}, []Command{&Grant{ID: "b", Draining: true}, &Patch{ID: "c", State: new(lease.Alive)}, &Leave{}}}
 	r := newReader(txn.encode(nil))
 	if got := r.command(); r.err() != nil || !reflect.DeepEqual(got, txn) {
 		t.Errorf("decoded %+v: %v", got, r.err())

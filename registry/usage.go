@@ -1,11 +1,11 @@
 package registry
 
 import (
-	"slices"
-
 	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Usage is the footprint of a state by kind. It is no part of the replicated state.
@@ -37,7 +37,6 @@ func (u *Usage) Lists() [endLists + 3]HistoryList {
 var (
 	perEvent     = core.Footprint{Disk: 32, Memory: 48}
 	perEnd       = core.Footprint{Disk: 90, Memory: 520}
-	perChild     = core.Footprint{Memory: 110}
 	perLock      = core.Footprint{Memory: 400}
 	perTableItem = core.Footprint{Disk: 60, Memory: 400}
 )
@@ -61,7 +60,6 @@ func (s *State) Usage() Usage {
 
 	u.Leases = s.leases.Footprint().Plus(
 		s.owners.PresentFootprint(),
-		perChild.Times(s.families.children.Len()),
 		perLock.Times(s.locks.Len()),
 		perEnd.Times(len(s.certificates.pinned)),
 		core.Text(s.certificates.pinnedBytes),
@@ -114,32 +112,20 @@ const minorGrowth = 256
 
 // Enlarges reports whether a Patch would make the tags and the meta of a live lease considerably larger.
 func (s *State) Enlarges(c *Patch) bool {
-	old, alive := s.Lease(c.NS, c.ID)
+	old, alive := s.leases.Get(c.NS, c.ID)
 	if !alive {
 		return false
 	}
 
 	growth := 0
 	if c.Tags != nil {
-		growth += stringsSize(*c.Tags) - stringsSize(old.Spec.Tags)
+		growth += record.StringsSize(*c.Tags) - record.StringsSize(old.Spec.Tags)
 	}
 	if c.Meta != nil {
-		growth += pairsSize(*c.Meta) - pairsSize(old.Spec.Meta)
+		growth += lease.PairsSize(*c.Meta) - lease.PairsSize(old.Spec.Meta)
 	}
 	if c.Merge != nil {
-		growth += c.Merge.growth(old.Spec.Meta)
+		growth += c.Merge.Growth(old.Spec.Meta)
 	}
 	return growth > minorGrowth
-}
-
-// growth returns by how many bytes the merge would enlarge a meta.
-func (m *MetaMerge) growth(meta []Pair) int {
-	growth := pairsSize(m.Set)
-	for i, old := range meta {
-		isOld := func(p Pair) bool { return p.Key == old.Key }
-		if slices.ContainsFunc(m.Set, isOld) || slices.Contains(m.Remove, old.Key) {
-			growth -= pairsSize(meta[i : i+1])
-		}
-	}
-	return growth
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -44,8 +45,8 @@ func (b *bench) inBatches(n int, command func(i int) Command) {
 func longID(kind string, i int) string { return fmt.Sprintf("%s-%030d", kind, i) }
 
 func visitor(i, metaBytes int) *Grant {
-	meta := []Pair{{"name", longID("name", i)}, {"picture", strings.Repeat("p", metaBytes)}}
-	return &Grant{NS: "ns", ID: longID("tab", i), TTL: 10_000, Spec: Spec{Owner: longID("user", i), Service: "lobby", Meta: meta}}
+	meta := []lease.Pair{{Key: "name", Value: longID("name", i)}, {Key: "picture", Value: strings.Repeat("p", metaBytes)}}
+	return &Grant{NS: "ns", ID: longID("tab", i), TTL: 10_000, Spec: lease.Spec{Owner: longID("user", i), Service: "lobby", Meta: meta}}
 }
 
 func (b *bench) visit(visitors, metaBytes int) {
@@ -80,7 +81,7 @@ func (b *bench) ackAll(kind string, mailboxes int) {
 var usageLoads = map[string]func(b *bench){
 	"instances": func(b *bench) {
 		b.inBatches(10_000, func(i int) Command {
-			spec := Spec{Service: fmt.Sprint("web", i%50), Address: "10.0.0.1", Tags: []string{"a", "b"}, Meta: []Pair{{"host", longID("host", i)}}}
+			spec := lease.Spec{Service: fmt.Sprint("web", i%50), Address: "10.0.0.1", Tags: []string{"a", "b"}, Meta: []lease.Pair{{Key: "host", Value: longID("host", i)}}}
 			return &Grant{NS: "ns", ID: longID("web", i), TTL: 10_000, Spec: spec}
 		})
 	},
@@ -88,7 +89,7 @@ var usageLoads = map[string]func(b *bench){
 	"memberships": func(b *bench) {
 		b.inBatches(3000, func(i int) Command {
 			device := visitor(i, 0)
-			room := Grant{NS: "ns", ID: longID("room", i), Spec: Spec{Owner: device.Spec.Owner, Service: fmt.Sprint("room", i/10)}}
+			room := Grant{NS: "ns", ID: longID("room", i), Spec: lease.Spec{Owner: device.Spec.Owner, Service: fmt.Sprint("room", i/10)}}
 			return &Join{Device: *device, Rooms: GrantBatch{[]Grant{room}}}
 		})
 	},
@@ -148,7 +149,7 @@ func TestUsageReturnsToZero(t *testing.T) {
 	b := newBenchAt(t, &SetRules{Level: core.LatestRules})
 	b.sendToRoom(10, 10)
 	b.entry(&Deliver{NS: "ns", Owner: longID("user", 1), Message: messageID(99), TTL: 1000, Body: Body{Data: []byte("hello")}})
-	b.entry(&Patch{NS: "ns", ID: longID("tab", 1), Epoch: b.r.EpochOf("ns", longID("tab", 1)), Meta: &[]Pair{{"a", "b"}}})
+	b.entry(&Patch{NS: "ns", ID: longID("tab", 1), Epoch: b.r.Leases().EpochOf("ns", longID("tab", 1)), Meta: &[]lease.Pair{{Key: "a", Value: "b"}}})
 	b.ackAll("tab", 10)
 	b.inBatches(10, func(i int) Command { return &Evict{NS: "ns", ID: longID("tab", i)} })
 
@@ -194,12 +195,12 @@ func TestOnlyAConsiderablyLargerLeaseCountsAsGrowth(t *testing.T) {
 		patch Patch
 		want  bool
 	}{
-		"a drain":          {Patch{State: new(Draining)}, false},
-		"a small key":      {Patch{Merge: &MetaMerge{Set: []Pair{{"typing", "yes"}}}}, false},
-		"another value":    {Patch{Merge: &MetaMerge{Set: []Pair{{"picture", large}}}}, false},
-		"a key for a key":  {Patch{Merge: &MetaMerge{Set: []Pair{{"photo", large}}, Remove: []string{"picture"}}}, false},
-		"a large key":      {Patch{Merge: &MetaMerge{Set: []Pair{{"photo", large}}}}, true},
-		"twice the meta":   {Patch{Meta: &[]Pair{{"a", large}, {"b", large}}}, true},
+		"a drain":          {Patch{State: new(lease.Draining)}, false},
+		"a small key":      {Patch{Merge: &lease.MetaMerge{Set: []lease.Pair{{Key: "typing", Value: "yes"}}}}, false},
+		"another value":    {Patch{Merge: &lease.MetaMerge{Set: []lease.Pair{{Key: "picture", Value: large}}}}, false},
+		"a key for a key":  {Patch{Merge: &lease.MetaMerge{Set: []lease.Pair{{Key: "photo", Value: large}}, Remove: []string{"picture"}}}, false},
+		"a large key":      {Patch{Merge: &lease.MetaMerge{Set: []lease.Pair{{Key: "photo", Value: large}}}}, true},
+		"twice the meta":   {Patch{Meta: &[]lease.Pair{{Key: "a", Value: large}, {Key: "b", Value: large}}}, true},
 		"a long tag added": {Patch{Tags: &[]string{large}}, true},
 	} {
 		tt.patch.NS = "ns"

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // auditor is an Access that keeps an audit log.
@@ -111,7 +112,7 @@ func recordStatus(r *catalog.Record) string {
 
 func stateName(draining bool) string {
 	if draining {
-		return registry.Draining.String()
+		return lease.Draining.String()
 	}
-	return registry.Alive.String()
+	return lease.Alive.String()
 }

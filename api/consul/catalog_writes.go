@@ -30,7 +30,7 @@ func (s *Server) onNode(name string) string {
 func (s *Server) findNodeName(name string) (stored string) {
 	s.node.View(func(r *registry.Replica, _ time.Duration) {
 		for _, spelling := range []string{name, strings.ToLower(name)} {
-			if _, alive := r.Lease(s.cfg.recordNS(), catalog.NodeKey(spelling)); alive {
+			if _, alive := r.Leases().Get(s.cfg.recordNS(), catalog.NodeKey(spelling)); alive {
 				stored = spelling
 				return
 			}

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const (
@@ -29,22 +30,22 @@ func TestALeaseDrainsWhileAnyCheckIsCritical(t *testing.T) {
 	runNode(t, func(n *testNode) {
 		for _, step := range []struct {
 			request string
-			state   registry.LeaseState
+			state   lease.State
 			passing int
 		}{
-			{registerWeb, registry.Draining, 0},
-			{"GET agent/check/pass/service:a", registry.Alive, 1},
-			{registerWeb, registry.Alive, 1},
-			{"PUT agent/check/warn/service:a", registry.Alive, 0},
-			{"PUT agent/check/fail/service:a", registry.Draining, 0},
-			{`PUT agent/check/update/service:a {"Status":"passing"}`, registry.Alive, 1},
-			{"PUT agent/service/maintenance/a?enable=true", registry.Draining, 0},
-			{passWeb, registry.Draining, 0},
-			{"PUT agent/service/maintenance/a?enable=false", registry.Alive, 1},
-			{`PUT agent/check/register {"Name":"alone","TTL":"5s"}`, registry.Alive, 1},
-			{`PUT agent/check/register {"Name":"db","TTL":"5s","ServiceID":"a"}`, registry.Draining, 0},
-			{strings.Replace(registerWeb, "register", "register?replace-existing-checks", 1), registry.Alive, 1},
-			{"PUT agent/check/deregister/alone", registry.Alive, 1},
+			{registerWeb, lease.Draining, 0},
+			{"GET agent/check/pass/service:a", lease.Alive, 1},
+			{registerWeb, lease.Alive, 1},
+			{"PUT agent/check/warn/service:a", lease.Alive, 0},
+			{"PUT agent/check/fail/service:a", lease.Draining, 0},
+			{`PUT agent/check/update/service:a {"Status":"passing"}`, lease.Alive, 1},
+			{"PUT agent/service/maintenance/a?enable=true", lease.Draining, 0},
+			{passWeb, lease.Draining, 0},
+			{"PUT agent/service/maintenance/a?enable=false", lease.Alive, 1},
+			{`PUT agent/check/register {"Name":"alone","TTL":"5s"}`, lease.Alive, 1},
+			{`PUT agent/check/register {"Name":"db","TTL":"5s","ServiceID":"a"}`, lease.Draining, 0},
+			{strings.Replace(registerWeb, "register", "register?replace-existing-checks", 1), lease.Alive, 1},
+			{"PUT agent/check/deregister/alone", lease.Alive, 1},
 			{"PUT agent/service/deregister/a", 0, 0},
 		} {
 			n.t.Log(step.request)
@@ -60,14 +61,14 @@ func TestOperatorsAndOtherHoldersDecideAboutTheLease(t *testing.T) {
 	runNode(t, func(n *testNode) {
 		n.want(registerWeb, 200)
 		n.want(passWeb, 200)
-		n.apply(&registry.Patch{NS: wire.DefaultNS, ID: "a", Epoch: n.wantLease("a", registry.Alive).Epoch, State: new(registry.Draining)})
+		n.apply(&registry.Patch{NS: wire.DefaultNS, ID: "a", Epoch: n.wantLease("a", lease.Alive).Epoch, State: new(lease.Draining)})
 		n.want(passWeb, 200)
-		n.wantLease("a", registry.Draining)
+		n.wantLease("a", lease.Draining)
 		n.want("GET agent/health/service/id/a", 503, "Drained by an operator")
 
 		n.grant("a", "web", 81)
 		n.want(passWeb, 404)
-		n.wantLease("a", registry.Alive)
+		n.wantLease("a", lease.Alive)
 		n.want("GET agent/service/a", 200, `"Port":81`)
 
 		n.want(register+`{"Name":"a"}`, 200)
@@ -83,7 +84,7 @@ func TestALeaseGetsWhatFitsOfARegistration(t *testing.T) {
 		n.want(register+`{"Name":"web","ID":"a b/c","Tags":["`+long+`","t","t"],"Checks":[{"HTTP":"/"},{"TTL":"1s"}]}`, 200)
 		n.want("PUT agent/check/pass/service:a%20b/c:2", 200)
 		n.want("GET catalog/service/web", 200, long, `"Address":"192.0.2.1"`, `"ServiceAddress":""`, `"ServiceID":"a b/c"`)
-		if l := n.wantLease(catalog.LeaseID("a b/c"), registry.Alive); l.Spec.Address != "192.0.2.1" || !slices.Equal(l.Spec.Tags, []string{"t"}) {
+		if l := n.wantLease(catalog.LeaseID("a b/c"), lease.Alive); l.Spec.Address != "192.0.2.1" || !slices.Equal(l.Spec.Tags, []string{"t"}) {
 			n.t.Errorf("lease: %+v", l)
 		}
 	})
@@ -92,7 +93,7 @@ func TestALeaseGetsWhatFitsOfARegistration(t *testing.T) {
 func TestIDsKeepTheirMapping(t *testing.T) {
 	runNode(t, func(n *testNode) {
 		n.want(register+`{"Name":"web","ID":"a+b"}`, 200)
-		n.wantLease("a_b~300273daf0bb57c2", registry.Alive)
+		n.wantLease("a_b~300273daf0bb57c2", lease.Alive)
 		n.want("GET agent/service/a+b", 200, `"ID":"a+b"`)
 	})
 }
@@ -119,9 +120,9 @@ func TestServicesOfACatalogNodeFollowIt(t *testing.T) {
 		n.wantInstances("db?node_meta=os:linux", 0)
 		n.want(`PUT catalog/register {"Node":"h","SkipNodeUpdate":true,"Check":{"Name":"disk"}}`, 200)
 		n.wantInstances("db?passing", 0)
-		n.wantLease("db@h", registry.Draining)
+		n.wantLease("db@h", lease.Draining)
 		n.want(`PUT catalog/deregister {"Node":"h","CheckID":"disk"}`, 200)
-		n.wantLease("db@h", registry.Alive)
+		n.wantLease("db@h", lease.Alive)
 		n.want("GET catalog/node/h", 200, `"Services":{"db":`)
 		n.want(`PUT catalog/deregister {"Node":"h"}`, 200)
 		n.wantLease("db@h", 0)
@@ -172,7 +173,7 @@ func TestTheIndexMovesOnlyWithChanges(t *testing.T) {
 		n.grant("no-service", "", 0)
 		epoch := n.grant("b", "web", 80)
 		wantMoved("")
-		n.apply(&registry.Patch{NS: wire.DefaultNS, ID: "b", Epoch: epoch, State: new(registry.Draining)})
+		n.apply(&registry.Patch{NS: wire.DefaultNS, ID: "b", Epoch: epoch, State: new(lease.Draining)})
 		wantMoved("web any services")
 		n.wantInstances("web?passing=1", 1)
 		n.wantInstances("web?passing=false", 2)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Every change of the output on a lease is an event, and many checks put a time or a counter into
@@ -20,7 +20,7 @@ const (
 // leaseCheck returns the check that the service's lease l shall carry. A drain by maintenance or
 // by an operator is planned, and has none: checks are expected to fail meanwhile. l and node may
 // be nil.
-func (u *update) leaseCheck(l *registry.Lease, node *catalog.Record) registry.CheckResult {
+func (u *update) leaseCheck(l *lease.Lease, node *catalog.Record) lease.CheckResult {
 	r := u.Record
 	checks := r.Checks
 	if node != nil {
@@ -28,9 +28,9 @@ func (u *update) leaseCheck(l *registry.Lease, node *catalog.Record) registry.Ch
 	}
 	if !r.Drained || r.OperatorDrain || slices.ContainsFunc(checks, catalog.Check.IsMaintenance) {
 		r.OutputDue = 0
-		return registry.CheckResult{}
+		return lease.CheckResult{}
 	}
-	want := registry.CheckResult{Critical: true}
+	want := lease.CheckResult{Critical: true}
 	for _, c := range checks {
 		if c.Status == catalog.Critical && want.Output == "" {
 			want.Output = strings.TrimSpace(wire.FitReason(strings.TrimSpace(c.Output)))

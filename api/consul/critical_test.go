@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const failWeb = "PUT agent/check/fail/service:a?note="
@@ -17,7 +18,7 @@ const failWeb = "PUT agent/check/fail/service:a?note="
 func (n *testNode) wantCheck(id, want string) {
 	n.t.Helper()
 	got := "planned"
-	if c := n.wantLease(id, registry.Draining).Spec.Check; c.Critical {
+	if c := n.wantLease(id, lease.Draining).Spec.Check; c.Critical {
 		got = c.Output
 	}
 	if got != want {
@@ -45,11 +46,11 @@ func TestCriticalCheckIsNoPlannedDrain(t *testing.T) {
 		n.wantCheck("a", strings.Repeat("x", wire.MaxReason))
 
 		n.want(passWeb, 200)
-		l := n.wantLease("a", registry.Alive)
+		l := n.wantLease("a", lease.Alive)
 		if l.Spec.Check.Critical {
 			n.t.Error("the check outlasts a pass")
 		}
-		n.apply(&registry.Patch{NS: l.NS, ID: l.ID, Epoch: l.Epoch, State: new(registry.Draining)})
+		n.apply(&registry.Patch{NS: l.NS, ID: l.ID, Epoch: l.Epoch, State: new(lease.Draining)})
 		n.want(failWeb+"stopping", 200)
 		n.wantCheck("a", "planned")
 	})

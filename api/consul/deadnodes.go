@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // The records of a node with KeepDead are children of a hidden lease, its anchor, instead of the
@@ -23,8 +24,8 @@ func (u *update) anchorOf(node string) core.Identity {
 // anchoring is the anchor of a node as it is, and as it shall be.
 type anchoring struct {
 	core.Identity
-	lease *registry.Lease // nil if there is none
-	ttl   uint32          // in milliseconds; 0 if there shall be none
+	lease *lease.Lease // nil if there is none
+	ttl   uint32       // in milliseconds; 0 if there shall be none
 }
 
 func (n *nodeUpdate) readAnchoring(fence *update) anchoring {
@@ -43,11 +44,11 @@ func (n *nodeUpdate) readAnchoring(fence *update) anchoring {
 func (a anchoring) isMissing() bool { return a.lease == nil && a.ttl > 0 }
 
 // parent returns the anchor if it can have the records, and otherwise the zero value.
-func (a anchoring) parent() registry.Parent {
+func (a anchoring) parent() lease.Parent {
 	if a.lease == nil || a.lease.TTL != a.ttl {
-		return registry.Parent{}
+		return lease.Parent{}
 	}
-	return registry.Parent{ID: a.ID, Epoch: a.lease.Epoch}
+	return lease.Parent{ID: a.ID, Epoch: a.lease.Epoch}
 }
 
 // plan grants, replaces or ends the anchor. The children of an old one end with it.
@@ -56,7 +57,7 @@ func (a anchoring) plan(fence *update) {
 		fence.endLease(a.Identity)
 		return
 	}
-	fence.ensureLease(&registry.Grant{NS: a.NS, ID: a.ID, TTL: a.ttl, Spec: registry.Spec{Service: registry.AnchoredService}}, false)
+	fence.ensureLease(&registry.Grant{NS: a.NS, ID: a.ID, TTL: a.ttl, Spec: lease.Spec{Service: registry.AnchoredService}}, false)
 }
 
 // planRemoval removes the records of a node whose agent is about to leave.

@@ -8,7 +8,7 @@ import (
 
 	apibackend "github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // View returns the agent's view of the catalog, for its DNS server.
@@ -58,7 +58,7 @@ func (in *instance) forDNS() (shown apibackend.Instance, listed bool) {
 	}
 	shown = apibackend.Instance{Spec: in.service.LeaseSpec(host), Weight: in.service.Weights.Passing, Fallback: in.fallback}
 	if in.native { // the marker must not displace it
-		shown.Spec.Meta = []registry.Pair{{Key: "weight", Value: in.service.Meta["weight"]}}
+		shown.Spec.Meta = []lease.Pair{{Key: "weight", Value: in.service.Meta["weight"]}}
 	}
 	for _, c := range checks {
 		if c.Status == catalog.Critical {

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // testNode is a cluster of one replica without Raft and without a judge. The tests of
@@ -104,10 +105,10 @@ func (n *testNode) wantInstances(query string, count int) {
 }
 
 // wantLease lets the upkeep work, and checks the state of a lease; 0 stands for none.
-func (n *testNode) wantLease(id string, state registry.LeaseState) (l registry.Lease) {
+func (n *testNode) wantLease(id string, state lease.State) (l lease.Lease) {
 	n.t.Helper()
 	backoff.Sleep(n.t.Context(), 2*time.Second)
-	n.View(func(r *registry.Replica, _ time.Duration) { l, _ = r.Lease(wire.DefaultNS, id) })
+	n.View(func(r *registry.Replica, _ time.Duration) { l, _ = r.Leases().Get(wire.DefaultNS, id) })
 	if l.State != state {
 		n.t.Errorf("lease %s is %q, want %q", id, l.State, state)
 	}
@@ -117,13 +118,13 @@ func (n *testNode) wantLease(id string, state registry.LeaseState) (l registry.L
 func (n *testNode) wantNoLeases() {
 	n.t.Helper()
 	n.View(func(r *registry.Replica, _ time.Duration) {
-		if r.Len() > 0 {
-			n.t.Errorf("%d leases are left", r.Len())
+		if r.Leases().Len() > 0 {
+			n.t.Errorf("%d leases are left", r.Leases().Len())
 		}
 	})
 }
 
 func (n *testNode) grant(id, service string, port uint16) uint64 {
-	spec := registry.Spec{Service: service, Address: "10.0.0.9", Port: port, Tags: []string{"prod"}}
+	spec := lease.Spec{Service: service, Address: "10.0.0.9", Port: port, Tags: []string{"prod"}}
 	return n.apply(&registry.Grant{NS: wire.DefaultNS, ID: id, TTL: 10_000, Spec: spec}).Lease.Epoch
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // tally counts the instances of one name.
@@ -28,7 +28,7 @@ func (m *mirror) refreshService(key string) {
 // refreshInstance describes the id with the lease l again. A lease with the marker that has no
 // record, or drains although its record does not say so, has to wait: the rest of its transaction
 // usually brings the record or changes the lease.
-func (m *mirror) refreshInstance(id string, l *registry.Lease) {
+func (m *mirror) refreshInstance(id string, l *lease.Lease) {
 	if r := m.records[catalog.ServicePrefix+id]; !catalog.IsMarked(l) || r != nil && !r.IsDrainedByOperator(l) {
 		delete(m.orphans, id)
 		m.putInstance(id, m.describeInstance(id, l))
@@ -185,7 +185,7 @@ func sameRegistration(a, b *instance) bool {
 // drainPrefix and the ID of a service make the ID of the check that shows an operator's drain.
 const drainPrefix = "draining:"
 
-// isDrained tells whether an operator or the holder of a native lease has drained the instance.
+// IsDrained tells whether an operator or the holder of a native lease has drained the instance.
 func (in *instance) isDrained() bool {
 	return slices.ContainsFunc(in.checks, func(c catalog.Check) bool {
 		return c.Status == catalog.Critical && (in.native || strings.HasPrefix(c.ID, drainPrefix))

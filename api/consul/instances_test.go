@@ -6,6 +6,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // serviceLists are the forms of catalog/services. The last two select nothing.
@@ -32,14 +33,14 @@ func TestServiceListIndexFollowsInstances(t *testing.T) {
 			n.grant("first", "web", 80)
 			n.wantWake(path, "second instance", true, func() { n.grant("b", "web", 80) })
 			n.wantWake(path, "new port", true, func() { n.grant("b", "web", 81) })
-			n.wantWake(path, "drain", true, func() { n.setState("b", registry.Draining) })
+			n.wantWake(path, "drain", true, func() { n.setState("b", lease.Draining) })
 			n.wantWake(path, "end", true, func() { n.apply(&registry.Evict{NS: wire.DefaultNS, ID: "b"}) })
 
 			n.wantWake(path, "registration", true, send(registerWeb))
 			n.wantWake(path, "same registration", false, send(registerWeb))
 			n.wantWake(path, "passing check", false, send(passWeb))
-			n.wantWake(path, "operator's drain", true, func() { n.setState("a", registry.Draining) })
-			n.wantWake(path, "end of the drain", true, func() { n.setState("a", registry.Alive) })
+			n.wantWake(path, "operator's drain", true, func() { n.setState("a", lease.Draining) })
+			n.wantWake(path, "end of the drain", true, func() { n.setState("a", lease.Alive) })
 			n.wantWake(path, "failing check", false, send("PUT agent/check/fail/service:a"))
 
 			n.want(`PUT catalog/register {"Node":"far","Address":"10.1.0.1","Service":{"Service":"web"},"Check":{"Name":"disk"}}`, 200)

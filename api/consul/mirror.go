@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const (
@@ -67,7 +68,7 @@ type mirror struct {
 
 	records   map[string]*storedRecord   // by key
 	bytes     int                        // of all records
-	leases    map[string]*registry.Lease // those with the marker and those of agents, by id
+	leases    map[string]*lease.Lease    // those with the marker and those of agents, by id
 	onNode    map[string]map[string]bool // keys of the services of each node but the shared one
 	deadlines map[string]uint64          // deregisterAt by key, where it is not 0
 	unsettled map[string]bool            // keys at which the upkeep has to look
@@ -100,7 +101,7 @@ func (m *mirror) onAgent() bool { return m.cfg.Node == nil }
 // indexAt returns the index of a revision.
 func (m *mirror) indexAt(revision uint64) uint64 { return registry.ShortIndex(revision, m.origin) }
 
-func indexesOf(l *registry.Lease, origin uint64) catalog.Indexes {
+func indexesOf(l *lease.Lease, origin uint64) catalog.Indexes {
 	return catalog.Indexes{CreateIndex: registry.ShortIndex(l.Epoch, origin), ModifyIndex: registry.ShortIndex(l.Revision, origin)}
 }
 
@@ -180,7 +181,7 @@ func (m *mirror) reload(revision uint64) {
 
 // reset empties the mirror, and wakes all queries.
 func (m *mirror) reset() {
-	m.changed, m.records, m.leases = map[topic]uint64{}, map[string]*storedRecord{}, map[string]*registry.Lease{}
+	m.changed, m.records, m.leases = map[topic]uint64{}, map[string]*storedRecord{}, map[string]*lease.Lease{}
 	m.onNode, m.deadlines = map[string]map[string]bool{}, map[string]uint64{}
 	m.instances, m.unhealthy, m.hosts, m.orphans = map[string]*instance{}, map[string]*instance{}, map[string]*instance{}, nil
 	m.services, m.names, m.journal = map[topic]map[string]*instance{}, map[string]*tally{}, journal{}
@@ -189,7 +190,7 @@ func (m *mirror) reset() {
 	m.putRecord(catalog.NodeKey(""), nil)
 }
 
-func (m *mirror) loadNamespace(ns string, put func(id string, l *registry.Lease)) {
+func (m *mirror) loadNamespace(ns string, put func(id string, l *lease.Lease)) {
 	for page := (registry.Page{More: true}); page.More; {
 		m.cfg.Node.View(func(r *registry.Replica, _ time.Duration) {
 			page, m.floor = r.List(registry.Query{NS: ns, After: page.Next, Limit: pageSize}), m.indexAt(r.Revision())
@@ -203,7 +204,7 @@ func (m *mirror) loadNamespace(ns string, put func(id string, l *registry.Lease)
 }
 
 // putLease applies the state of an id in the served namespace. l is nil if its lease has ended.
-func (m *mirror) putLease(id string, l *registry.Lease) {
+func (m *mirror) putLease(id string, l *lease.Lease) {
 	if l != nil && l.ByTicket() || m.cfg.NoPort && !catalog.IsMarked(l) {
 		l = nil
 	}
@@ -223,7 +224,7 @@ func (m *mirror) putLease(id string, l *registry.Lease) {
 }
 
 // putRecord applies the state of a record. l is nil if it was removed.
-func (m *mirror) putRecord(key string, l *registry.Lease) {
+func (m *mirror) putRecord(key string, l *lease.Lease) {
 	m.forgetRecord(key)
 	if r := catalog.DecodeRecord(l); r != nil {
 		m.rememberRecord(key, &storedRecord{r, indexesOf(l, m.origin), len(l.Spec.Address)})

@@ -5,7 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // applyCatalog feeds the mirror of an agent: with replace c is the whole catalog, and otherwise
@@ -70,29 +70,29 @@ func (m *mirror) putEntry(e wire.CatalogEntry) {
 }
 
 // recordOfEntry returns the lease that has the record of an entry, or nil.
-func recordOfEntry(e wire.CatalogEntry) *registry.Lease {
+func recordOfEntry(e wire.CatalogEntry) *lease.Lease {
 	if len(e.Record) == 0 {
 		return nil
 	}
-	return &registry.Lease{Epoch: e.Epoch, Revision: e.Revision, Spec: registry.Spec{Address: string(e.Record)}}
+	return &lease.Lease{Epoch: e.Epoch, Revision: e.Revision, Spec: lease.Spec{Address: string(e.Record)}}
 }
 
 // leaseOfEntry returns what the mirror needs of the lease of an entry, or nil.
-func leaseOfEntry(e wire.CatalogEntry) *registry.Lease {
+func leaseOfEntry(e wire.CatalogEntry) *lease.Lease {
 	shown := e.Lease
 	if shown == nil {
 		return nil
 	}
-	l := &registry.Lease{ID: e.ID, Epoch: e.Epoch, Revision: e.Revision, State: registry.Alive}
-	l.Spec = registry.Spec{Service: shown.Service, Address: shown.Address, Port: shown.Port, Tags: shown.Tags, Parent: registry.Parent{ID: shown.Parent}}
+	l := &lease.Lease{ID: e.ID, Epoch: e.Epoch, Revision: e.Revision, State: lease.Alive}
+	l.Spec = lease.Spec{Service: shown.Service, Address: shown.Address, Port: shown.Port, Tags: shown.Tags, Parent: lease.Parent{ID: shown.Parent}}
 	for key, value := range shown.Meta {
-		l.Spec.Meta = append(l.Spec.Meta, registry.Pair{Key: key, Value: value})
+		l.Spec.Meta = append(l.Spec.Meta, lease.Pair{Key: key, Value: value})
 	}
 	if shown.Draining {
-		l.State = registry.Draining
+		l.State = lease.Draining
 	}
 	if shown.HeldReason != "" {
-		l.State, l.Resumes, l.HeldReason = registry.Held, l.State, shown.HeldReason
+		l.State, l.Resumes, l.HeldReason = lease.Held, l.State, shown.HeldReason
 	}
 	return l
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // A transaction of a node update ends with the record that reaches one of these limits.
@@ -35,7 +36,7 @@ const overdueSlack = 10 * time.Second
 type nodeUpdate struct {
 	cfg     Config // with the namespace of the agent
 	name    string
-	machine registry.Parent
+	machine lease.Parent
 	seq     uint64
 	records map[string]*catalog.Record
 	bound   binding // of the agent's token
@@ -61,7 +62,7 @@ func (s *Server) UpdateNode(hr *http.Request, ns, node string, given wire.NodeUp
 	case given.Epoch == 0 || max(given.Epoch, given.Seq) > wire.Unknown:
 		return wire.NodeState{}, problem.Invalid("epoch", "epoch: want the epoch of the lease %s; epoch and seq must be at most %d", catalog.MachineID(node), uint64(wire.Unknown))
 	}
-	n := &nodeUpdate{cfg: s.cfg, name: node, machine: registry.Parent{ID: catalog.MachineID(node), Epoch: given.Epoch}, seq: given.Seq}
+	n := &nodeUpdate{cfg: s.cfg, name: node, machine: lease.Parent{ID: catalog.MachineID(node), Epoch: given.Epoch}, seq: given.Seq}
 	n.cfg.Namespace = ns
 	if n.records, err = definition.ParseNodeRecords(node, given.Records); err != nil {
 		return wire.NodeState{}, err
@@ -104,7 +105,7 @@ func (s *Server) UpdateNode(hr *http.Request, ns, node string, given wire.NodeUp
 
 func (n *nodeUpdate) plan() (*nodePlan, error) {
 	nodeKey := catalog.NodeKey(n.name)
-	p := &nodePlan{fence: &update{cfg: &n.cfg, parent: n.machine, read: make(map[core.Identity]*registry.Lease)}}
+	p := &nodePlan{fence: &update{cfg: &n.cfg, parent: n.machine, read: make(map[core.Identity]*lease.Lease)}}
 	n.cfg.Node.View(func(r *registry.Replica, mono time.Duration) {
 		p.fence.now, p.Revision = r.ClusterNow(mono), r.Revision()
 	})
@@ -125,7 +126,7 @@ func (n *nodeUpdate) plan() (*nodePlan, error) {
 	keys := append(slices.Collect(maps.Keys(n.records)), nodeKey)
 	if n.records[nodeKey] != nil { // its services follow it
 		keys = append(keys, p.Keys...)
-		eachLease(n.cfg.Node, registry.Query{NS: n.cfg.Namespace, Parent: n.machine.ID}, func(l *registry.Lease) {
+		eachLease(n.cfg.Node, registry.Query{NS: n.cfg.Namespace, Parent: n.machine.ID}, func(l *lease.Lease) {
 			keys = append(keys, catalog.ServicePrefix+l.ID)
 		})
 	}
@@ -147,7 +148,7 @@ func (n *nodeUpdate) plan() (*nodePlan, error) {
 
 // addKeys adds the services whose records are children of a lease.
 func (p *nodePlan) addKeys(parent string, epoch uint64) {
-	eachLease(p.fence.cfg.Node, registry.Query{NS: p.fence.cfg.recordNS(), Parent: parent, Prefix: catalog.ServicePrefix}, func(l *registry.Lease) {
+	eachLease(p.fence.cfg.Node, registry.Query{NS: p.fence.cfg.recordNS(), Parent: parent, Prefix: catalog.ServicePrefix}, func(l *lease.Lease) {
 		if l.Spec.Parent.Epoch == epoch {
 			p.Keys, p.bytes = append(p.Keys, l.ID), p.bytes+len(l.Spec.Address)
 		}
@@ -174,11 +175,11 @@ func (n *nodeUpdate) planFence(fence *update) error {
 			return (&problem.Refusal{Code: core.StaleSequence, Current: highest}).Err()
 		}
 	}
-	fence.ensureLease(fence.newGrant(id, registry.Spec{Service: tiedService, Address: strconv.FormatUint(n.seq, 10)}, 0), false)
+	fence.ensureLease(fence.newGrant(id, lease.Spec{Service: tiedService, Address: strconv.FormatUint(n.seq, 10)}, 0), false)
 	return nil
 }
 
-func canBeMachine(l *registry.Lease) bool {
+func canBeMachine(l *lease.Lease) bool {
 	return l.Spec.Service == catalog.AgentService && !l.Spec.IsChild() && l.Spec.Owner == "" && !l.Spec.Pinged
 }
 
@@ -187,7 +188,7 @@ func (n *nodeUpdate) planKey(p *nodePlan, key string) (*update, error) {
 	fence := p.fence
 	u := &update{
 		cfg: &n.cfg, key: key, now: fence.now, parent: n.machine, anchor: p.anchor.parent(), agentNode: fence.agentNode,
-		read: make(map[core.Identity]*registry.Lease),
+		read: make(map[core.Identity]*lease.Lease),
 	}
 	l := u.readLease(u.hidden(key))
 	u.Stored = catalog.DecodeRecord(l)
@@ -229,7 +230,7 @@ func (n *nodeUpdate) planKey(p *nodePlan, key string) (*update, error) {
 
 // showDrain puts a node into maintenance while the lease of its agent drains. The agent sends the
 // node's record again when that lease changes.
-func showDrain(node *catalog.Record, machine *registry.Lease) {
+func showDrain(node *catalog.Record, machine *lease.Lease) {
 	if drains(machine) && node.FindCheck(catalog.NodeMaintenance) == nil {
 		node.SetCheck(drainCheck(node.OnNode))
 	}
@@ -279,7 +280,7 @@ func (s *Server) commitNodePlan(ctx context.Context, p *nodePlan) error {
 }
 
 // eachLease calls f with the leases that match a query, and does not hold the lock of the replica.
-func eachLease(node Node, q registry.Query, f func(*registry.Lease)) {
+func eachLease(node Node, q registry.Query, f func(*lease.Lease)) {
 	q.Limit = pageSize
 	for page := (registry.Page{More: true}); page.More; q.After = page.Next {
 		node.View(func(r *registry.Replica, _ time.Duration) { page = r.List(q) })

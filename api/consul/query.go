@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const (
@@ -284,7 +285,7 @@ func (r *request) wantsText() bool {
 }
 
 // showIndexes returns the indexes of a lease for the answer to a write. Those for an agent are short.
-func (s *Server) showIndexes(r *request, l *registry.Lease) catalog.Indexes {
+func (s *Server) showIndexes(r *request, l *lease.Lease) catalog.Indexes {
 	var origin uint64 // from which the index is the revision
 	if s.cfg.ShortIndexes || r.relayingNode() != "" {
 		s.node.View(func(replica *registry.Replica, _ time.Duration) { origin = replica.IndexOrigin() })

@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // block begins a blocking query with the current index of a path, which has a query. It returns a
@@ -275,10 +276,10 @@ func TestACriticalNodeMovesTheIndexOnce(t *testing.T) {
 	runNode(t, func(n *testNode) {
 		const register = `PUT catalog/register {"Node":"far","Address":"10.1.0.1",`
 		n.want(register+`"Service":{"Service":"web"}}`, 200)
-		n.wantLease("web@far", registry.Alive)
+		n.wantLease("web@far", lease.Alive)
 		n.want(register+`"Check":{"Name":"disk","Status":"critical"}}`, 200)
 		before := n.want("GET health/service/web", 200)
-		n.wantLease("web@far", registry.Draining)
+		n.wantLease("web@far", lease.Draining)
 		if index := n.want("GET health/service/web", 200); index != before {
 			t.Errorf("the drain of the lease moved the index from %s to %s", before, index)
 		}
@@ -311,7 +312,7 @@ func TestNodesThatDifferInCaseStayApart(t *testing.T) {
 func TestAServiceOfADeadMachineDoesNotComeBack(t *testing.T) {
 	n := newTestNode(t)
 	n.Replica.LimitCascade(1)
-	machine := n.apply(&registry.Grant{NS: wire.DefaultNS, ID: catalog.MachineID("m"), TTL: 10_000, Spec: registry.Spec{Service: catalog.AgentService}})
+	machine := n.apply(&registry.Grant{NS: wire.DefaultNS, ID: catalog.MachineID("m"), TTL: 10_000, Spec: lease.Spec{Service: catalog.AgentService}})
 	for _, name := range []string{"old", "web"} { // the new name brings a lease that is younger than its record
 		service := webRecord("m")
 		service.Service.Service, service.Service.Address, service.Service.Weights = name, "10.0.0.1", catalog.DefaultWeights

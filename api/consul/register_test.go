@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // stored returns a record as the registry has it.
@@ -104,7 +105,7 @@ func TestServiceKeepsWhatConsulKeeps(t *testing.T) {
 
 		n.want(register+`{"Name":"web","Address":"2001:db8::1","Ports":[{"Name":"admin","Port":81},{"Name":"http","Port":80,"Default":true}]}`, 200)
 		n.want("GET agent/service/web", 200, `"Name":"admin"`, `"lan_ipv6":{"Address":"2001:db8::1","Port":80}`)
-		if l := n.wantLease("web", registry.Alive); l.Spec.Port != 80 {
+		if l := n.wantLease("web", lease.Alive); l.Spec.Port != 80 {
 			n.t.Errorf("the lease has the port %d", l.Spec.Port)
 		}
 		n.want(`PUT session/create {"LockDelay":5,"Checks":[]}`, 200)
@@ -155,7 +156,7 @@ func TestLeaseLosesTheHostWithItsService(t *testing.T) {
 		n.want(register+`{"Name":"web","Meta":{"rollcall_host":"db1"}}`, 200)
 		n.want(register+`{"Name":"web"}`, 200)
 
-		l := n.wantLease("web", registry.Alive)
+		l := n.wantLease("web", lease.Alive)
 		if got := l.Spec.MetaValue("rollcall_host"); got != "" {
 			t.Errorf("host: got %q, want none", got)
 		}
@@ -168,7 +169,7 @@ func TestServiceMayHaveANameThatNoLeaseHas(t *testing.T) {
 			n.want(register+`{"ID":"a","Name":"`+name+`"}`, 200)
 			n.want("GET catalog/services", 200, `"`+name+`"`)
 			n.wantInstances(name, 1)
-			if l := n.wantLease("a", registry.Alive); params.IsName(l.Spec.Service) != "" || len(l.Spec.Service) > 63 {
+			if l := n.wantLease("a", lease.Alive); params.IsName(l.Spec.Service) != "" || len(l.Spec.Service) > 63 {
 				n.t.Errorf("%s has a lease of the service %q", name, l.Spec.Service)
 			}
 		}
@@ -228,7 +229,7 @@ func TestNodesFromBeforeAnUpgradeAreFoundInAnyCase(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNode(t)
 		n.want(`PUT catalog/register {"Node":"Ext1","Address":"h","Service":{"Service":"db"}}`, 200)
-		stored, _ := n.Replica.Lease(n.cfg.recordNS(), catalog.NodeKey("Ext1"))
+		stored, _ := n.Replica.Leases().Get(n.cfg.recordNS(), catalog.NodeKey("Ext1"))
 		if r := n.apply(&registry.Patch{NS: stored.NS, ID: stored.ID, Epoch: stored.Epoch, Tags: &[]string{}}); r.Code != core.OK {
 			t.Fatalf("removing the tag: got code %v, want OK", r.Code)
 		}
@@ -241,10 +242,10 @@ func TestNodesFromBeforeAnUpgradeAreFoundInAnyCase(t *testing.T) {
 }
 
 // setState does what `rollcall drain` does, without letting the upkeep work.
-func (n *testNode) setState(id string, state registry.LeaseState) *registry.Lease {
+func (n *testNode) setState(id string, state lease.State) *lease.Lease {
 	patch := &registry.Patch{NS: wire.DefaultNS, ID: id, State: &state}
 	n.View(func(r *registry.Replica, _ time.Duration) {
-		l, _ := r.Lease(patch.NS, id)
+		l, _ := r.Leases().Get(patch.NS, id)
 		patch.Epoch = l.Epoch
 		catalog.CompleteDrain(r, patch)
 	})
@@ -269,14 +270,14 @@ func TestOperatorsDrainLastsUntilItIsLifted(t *testing.T) {
 			runNode(t, func(n *testNode) {
 				n.want(registerWeb, 200)
 				n.want(c.before, 200)
-				n.setState("a", registry.Draining)
+				n.setState("a", lease.Draining)
 				c.after(n)
 				n.want(passWeb, 200)
 				n.wantCheck("a", "planned")
 				n.want("GET agent/health/service/id/a", 503, "Drained by an operator")
 
-				n.setState("a", registry.Alive)
-				n.wantLease("a", registry.Alive)
+				n.setState("a", lease.Alive)
+				n.wantLease("a", lease.Alive)
 				endTTL(n)
 				n.want(passWeb, 200)
 				n.want("GET agent/health/service/id/a", 200)
@@ -288,28 +289,28 @@ func TestOperatorsDrainLastsUntilItIsLifted(t *testing.T) {
 func TestLiftingADrainDoesNotListACriticalService(t *testing.T) {
 	runNode(t, func(n *testNode) {
 		n.want(registerWeb, 200)
-		n.setState("a", registry.Draining)
+		n.setState("a", lease.Draining)
 		n.want(failWeb+"down", 200)
-		if l := n.setState("a", registry.Alive); !drains(l) {
+		if l := n.setState("a", lease.Alive); !drains(l) {
 			n.t.Error("the lease is alive")
 		}
 		n.wantCheck("a", "down")
 		n.want(passWeb, 200)
-		n.wantLease("a", registry.Alive)
+		n.wantLease("a", lease.Alive)
 	})
 }
 
 func TestDrainOutlastsTheLeaseOfAnAgent(t *testing.T) {
 	runNode(t, func(n *testNode) {
 		start := func() {
-			machine := n.apply(&registry.Grant{NS: wire.DefaultNS, ID: "agent:m", TTL: 10_000, Spec: registry.Spec{Service: catalog.AgentService}})
+			machine := n.apply(&registry.Grant{NS: wire.DefaultNS, ID: "agent:m", TTL: 10_000, Spec: lease.Spec{Service: catalog.AgentService}})
 			records := map[string]json.RawMessage{"node/m": []byte(`{"Node":{"Address":"h"}}`), "service/a@m": []byte(`{"Service":{"Service":"a"}}`)}
 			_, err := n.UpdateNode(httptest.NewRequest("PUT", "/", nil), wire.DefaultNS, "m", wire.NodeUpdate{Epoch: machine.Lease.Epoch, Records: records})
 			if err != nil {
 				n.t.Fatal(err)
 			}
 		}
-		for _, state := range []registry.LeaseState{registry.Draining, registry.Alive} {
+		for _, state := range []lease.State{lease.Draining, lease.Alive} {
 			start()
 			n.setState("a@m", state)
 			n.apply(&registry.Evict{NS: wire.DefaultNS, ID: "agent:m"})
@@ -323,9 +324,9 @@ func TestDrainOutlastsTheLeaseOfAnAgent(t *testing.T) {
 func TestDeregistrationEndsADrain(t *testing.T) {
 	runNode(t, func(n *testNode) {
 		n.want(register+`{"Name":"a"}`, 200)
-		n.setState("a", registry.Draining)
+		n.setState("a", lease.Draining)
 		n.want("PUT agent/service/deregister/a", 200)
 		n.want(register+`{"Name":"a"}`, 200)
-		n.wantLease("a", registry.Alive)
+		n.wantLease("a", lease.Alive)
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 var _ api.ConsulAPI = (*Server)(nil)
@@ -82,7 +83,7 @@ func (u *update) tieToAgent(node string) error {
 	if machine == nil || !canBeMachine(machine) {
 		return badRequest("Invalid Node %q: sessions are on the node %q or on the node of a running agent", node, u.cfg.NodeName)
 	}
-	u.parent = registry.Parent{ID: machine.ID, Epoch: machine.Epoch}
+	u.parent = lease.Parent{ID: machine.ID, Epoch: machine.Epoch}
 	return nil
 }
 

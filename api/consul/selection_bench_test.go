@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // One of 5,000 instances changes its port, and 200 blocking queries with different filters follow.
@@ -32,7 +33,7 @@ func BenchmarkFilteredQueries(b *testing.B) {
 			n.apply(&registry.SetRules{Level: core.LatestRules, FirstRevision: 100})
 			n.Server, _ = New(Config{Node: n, Access: n})
 			grant := func(i int, port uint16) {
-				spec := registry.Spec{Service: fmt.Sprint("s", i), Address: "10.0.0.9", Port: port, Tags: []string{fmt.Sprint("team-", i%watchers)}}
+				spec := lease.Spec{Service: fmt.Sprint("s", i), Address: "10.0.0.9", Port: port, Tags: []string{fmt.Sprint("team-", i%watchers)}}
 				if c.name == "service" {
 					spec.Service = "web"
 				}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // stalledWriter is a client that reads nothing until resume is closed.
@@ -27,9 +28,9 @@ func (w stalledWriter) Write(b []byte) (int, error) {
 
 func TestUnreadAnswersDelayOnlyTheirCaller(t *testing.T) {
 	runNode(t, func(n *testNode) {
-		spec := registry.Spec{Service: "web", Address: "10.0.0.1", Port: 80}
+		spec := lease.Spec{Service: "web", Address: "10.0.0.1", Port: 80}
 		for i := range 32 {
-			spec.Meta = append(spec.Meta, registry.Pair{Key: fmt.Sprintf("k%02d", i), Value: strings.Repeat("\x01", 512)})
+			spec.Meta = append(spec.Meta, lease.Pair{Key: fmt.Sprintf("k%02d", i), Value: strings.Repeat("\x01", 512)})
 		}
 		for i := range 100 { // 10 MB
 			n.apply(&registry.Grant{NS: "default", ID: fmt.Sprint("web-", i), TTL: 60_000, Spec: spec})

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // errConflict says that a lease changed after an update had read it.
@@ -40,9 +41,9 @@ type update struct {
 	// overdue says that the record is removed because a check was critical for too long.
 	overdue bool
 	// parent is the lease of the agent with which the leases of the record end, or zero.
-	parent registry.Parent
+	parent lease.Parent
 	// anchor replaces parent for the record itself, unless it is zero; see deadnodes.go.
-	anchor registry.Parent
+	anchor lease.Parent
 	// agentNode is the record of the node as it shall be, if its agent asks for the update.
 	agentNode *catalog.Record
 	// plannedNode is the record of the node as it shall be, if the same transaction changes it.
@@ -50,9 +51,9 @@ type update struct {
 	// recordSize is the size of the planned record in bytes.
 	recordSize int
 
-	read     map[core.Identity]*registry.Lease
+	read     map[core.Identity]*lease.Lease
 	txn      registry.Txn
-	renewals []*registry.Lease
+	renewals []*lease.Lease
 }
 
 // updateRecord lets change edit a record, and commits it with its leases. It calls change again
@@ -85,7 +86,7 @@ func (s *Server) beginUpdate(key string) *update { return s.beginUpdateIn(&s.cfg
 
 // beginUpdateIn is beginUpdate in the namespace of cfg.
 func (s *Server) beginUpdateIn(cfg *Config, key string) *update {
-	u := &update{cfg: cfg, key: key, read: make(map[core.Identity]*registry.Lease)}
+	u := &update{cfg: cfg, key: key, read: make(map[core.Identity]*lease.Lease)}
 	s.node.View(func(r *registry.Replica, mono time.Duration) { u.now = r.ClusterNow(mono) })
 	l := u.readLease(u.hidden(key))
 	u.Stored, u.Record = catalog.DecodeRecord(l), catalog.DecodeRecord(l)
@@ -123,13 +124,13 @@ func (u *update) timerOf(r *catalog.Record, checkID string) core.Identity {
 }
 
 // readLease returns a live lease or nil, and the same on every call.
-func (u *update) readLease(id core.Identity) *registry.Lease {
+func (u *update) readLease(id core.Identity) *lease.Lease {
 	l, known := u.read[id]
 	if known {
 		return l
 	}
 	u.cfg.Node.View(func(r *registry.Replica, _ time.Duration) {
-		found, alive := r.Lease(id.NS, id.ID)
+		found, alive := r.Leases().Get(id.NS, id.ID)
 		if alive {
 			l = &found
 		}
@@ -140,7 +141,7 @@ func (u *update) readLease(id core.Identity) *registry.Lease {
 }
 
 // readEnd returns the latest end record of an id, or the zero value.
-func (u *update) readEnd(id core.Identity) (end registry.Certificate) {
+func (u *update) readEnd(id core.Identity) (end lease.EndRecord) {
 	u.cfg.Node.View(func(r *registry.Replica, _ time.Duration) { end, _ = r.Certificate(id.NS, id.ID) })
 	return end
 }
@@ -213,7 +214,7 @@ func (u *update) planServiceLease() {
 
 // isDrainedByOperator tells whether an operator drains the service, whose lease is l or nil. The
 // end record knows of a drain that came too late for the record, or that ended with an agent's lease.
-func (u *update) isDrainedByOperator(l *registry.Lease) bool {
+func (u *update) isDrainedByOperator(l *lease.Lease) bool {
 	if l == nil {
 		end := u.readEnd(u.public())
 		if spec, known := end.Spec(); known && (u.Stored != nil || end.WithParent) {
@@ -228,7 +229,7 @@ func (u *update) isDrainedByOperator(l *registry.Lease) bool {
 func (u *update) planTimers() {
 	wanted := u.Record.HiddenTimers()
 	for _, c := range wanted {
-		g := u.newGrant(u.timerOf(u.Record, c.ID), registry.Spec{Address: u.key}, c.TTL)
+		g := u.newGrant(u.timerOf(u.Record, c.ID), lease.Spec{Address: u.key}, c.TTL)
 		u.ensureLease(g, slices.Contains(u.Restart, c.ID))
 	}
 	for _, old := range u.Stored.HiddenTimers() {
@@ -240,7 +241,7 @@ func (u *update) planTimers() {
 
 func (u *update) planRecord() error {
 	r := u.Record
-	var spec registry.Spec
+	var spec lease.Spec
 	for i := range r.Checks {
 		c := &r.Checks[i]
 		spec.Tags = append(spec.Tags, catalog.CheckTag(r.OnNode, c.ID))
@@ -270,7 +271,7 @@ func (u *update) planRecord() error {
 }
 
 // newGrant returns a grant. A ttl of 0 stands for the TTL of the parent, or else for lastingTTL.
-func (u *update) newGrant(id core.Identity, spec registry.Spec, ttl time.Duration) *registry.Grant {
+func (u *update) newGrant(id core.Identity, spec lease.Spec, ttl time.Duration) *registry.Grant {
 	if spec.Parent = u.parent; !spec.IsChild() {
 		ttl = cmp.Or(ttl, lastingTTL)
 	}
@@ -291,15 +292,15 @@ func (u *update) ensureLease(g *registry.Grant, renew bool) {
 		slices.Equal(is.Tags, to.Tags) && slices.Equal(is.Meta, to.Meta) && is.Check == to.Check {
 		return
 	}
-	state := registry.Alive
+	state := lease.Alive
 	if g.Draining {
-		state = registry.Draining
+		state = lease.Draining
 	}
 	patch := &registry.Patch{
 		NS: l.NS, ID: l.ID, Epoch: l.Epoch, State: &state, Address: &to.Address, Port: &to.Port, Tags: &to.Tags, Meta: &to.Meta,
 	}
 	if hasHost(&l.Spec) && !hasHost(to) { // the lease mirrors the service, but a patch would keep the host
-		patch.Merge = &registry.MetaMerge{Remove: []string{hostname.MetaKey}}
+		patch.Merge = &lease.MetaMerge{Remove: []string{hostname.MetaKey}}
 	}
 	if l.Spec.Check != to.Check {
 		patch.Check = &to.Check
@@ -307,8 +308,8 @@ func (u *update) ensureLease(g *registry.Grant, renew bool) {
 	u.txn.Then = append(u.txn.Then, patch)
 }
 
-func hasHost(spec *registry.Spec) bool {
-	return slices.ContainsFunc(spec.Meta, func(p registry.Pair) bool { return p.Key == hostname.MetaKey })
+func hasHost(spec *lease.Spec) bool {
+	return slices.ContainsFunc(spec.Meta, func(p lease.Pair) bool { return p.Key == hostname.MetaKey })
 }
 
 func (u *update) endLease(id core.Identity) {
@@ -363,7 +364,7 @@ func (s *Server) commitUpdate(ctx context.Context, updates ...*update) error {
 
 // renewLease renews a lease that was read after the request began. If its next seq is used
 // already, another renewal was committed since, which extends the lease just as well.
-func (s *Server) renewLease(ctx context.Context, l *registry.Lease) error {
+func (s *Server) renewLease(ctx context.Context, l *lease.Lease) error {
 	result, _, err := s.node.Beat(ctx, l.NS, l.ID, l.Epoch, l.Seq+1)
 	if err != nil || result.Code == core.OK || result.Code == core.Duplicate || result.Code == core.StaleSequence {
 		return err
@@ -424,4 +425,4 @@ func (s *Server) findCheckKey(onNode, id string) (key string) {
 	return key
 }
 
-func drains(l *registry.Lease) bool { return catalog.Drains(l) }
+func drains(l *lease.Lease) bool { return catalog.Drains(l) }

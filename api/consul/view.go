@@ -13,7 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const (
@@ -66,7 +66,7 @@ func (m *mirror) describeNode(name string) *node {
 			return nil
 		case machine == nil:
 			n.dead, serf.Status, serf.Output = true, catalog.Critical, "Agent not live or unreachable"
-		case machine.State == registry.Held:
+		case machine.State == lease.Held:
 			serf.Status, serf.Output = catalog.Warning, heldPrefix+machine.HeldReason
 		}
 		n.checks = append([]catalog.Check{serf}, n.checks...)
@@ -110,7 +110,7 @@ func describeCheck(r *storedRecord) *instance {
 }
 
 // describeInstance returns the instance of an id with the lease l, or nil if there is none.
-func (m *mirror) describeInstance(id string, l *registry.Lease) *instance {
+func (m *mirror) describeInstance(id string, l *lease.Lease) *instance {
 	r := m.shownRecord(catalog.ServicePrefix + id)
 	if r == nil && catalog.IsMarked(l) && strings.HasPrefix(l.Spec.Parent.ID, catalog.MachineID("")) {
 		return nil // its machine has ended, and the lease has not followed yet
@@ -143,7 +143,7 @@ func (m *mirror) describeInstance(id string, l *registry.Lease) *instance {
 		case c.ID != main.ID:
 		case l == nil:
 			c.Expire()
-		case l.State == registry.Held && c.Status == catalog.Passing:
+		case l.State == lease.Held && c.Status == catalog.Passing:
 			c.Status, c.Output = catalog.Warning, heldPrefix+l.HeldReason
 		}
 	}
@@ -165,13 +165,13 @@ func (m *mirror) outlivesLease(r *storedRecord) bool {
 }
 
 // noteHold takes the lease of the instance, which may be nil.
-func (in *instance) noteHold(l *registry.Lease) {
-	in.held = l != nil && l.State == registry.Held
+func (in *instance) noteHold(l *lease.Lease) {
+	in.held = l != nil && l.State == lease.Held
 	in.fallback = in.held && wire.IsFallback(l.HeldReason)
 }
 
 // describeLease returns a lease as an instance with one check, or nil if it offers no service.
-func describeLease(l *registry.Lease) *instance {
+func describeLease(l *lease.Lease) *instance {
 	if l == nil || !definition.FitsPath(l.Spec.Service) || !params.Discoverable(l.Spec.Service) || l.Spec.Address == "" {
 		return nil
 	}
@@ -185,7 +185,7 @@ func describeLease(l *registry.Lease) *instance {
 	switch {
 	case drains(l):
 		c.Status, c.Output = catalog.Critical, "draining"
-	case l.State == registry.Held:
+	case l.State == lease.Held:
 		c.Status, c.Output = catalog.Warning, heldPrefix+l.HeldReason
 	}
 	in := &instance{service: s, checks: []catalog.Check{c}, native: true}

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestEveryNodeHasWANAddress(t *testing.T) {
@@ -25,13 +25,13 @@ func TestDrainShowsOneMaintenanceCheck(t *testing.T) {
 		}
 		n.want(registerWeb, 200)
 		n.want(passWeb, 200)
-		n.setState("a", registry.Draining)
+		n.setState("a", lease.Draining)
 		wantChecks(1)
 		for _, enable := range []string{"true", "false"} {
 			n.want("PUT agent/service/maintenance/a?enable="+enable, 200)
 			wantChecks(1)
 		}
-		n.setState("a", registry.Alive)
+		n.setState("a", lease.Alive)
 		wantChecks(0)
 	})
 }

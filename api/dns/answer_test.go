@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestEveryFormOfNameResolvesAndItsParentsExist(t *testing.T) {
@@ -63,9 +64,9 @@ func TestRecordsFollowTheKindOfAddress(t *testing.T) {
 	f.register("default", "six", "[fd00::1]")
 	f.register("default", "host", "DB.test")
 	f.register("default", "url", "http://db.test/")
-	f.apply(&registry.Grant{NS: "default", ID: "a", TTL: 1000, Spec: registry.Spec{Service: "portless", Address: "10.0.0.2"}})
-	f.apply(&registry.Grant{NS: "default", ID: "b", TTL: 1000, Spec: registry.Spec{
-		Service: "heavy", Address: "db.test:81", Meta: []registry.Pair{{Key: "weight", Value: "7"}},
+	f.apply(&registry.Grant{NS: "default", ID: "a", TTL: 1000, Spec: lease.Spec{Service: "portless", Address: "10.0.0.2"}})
+	f.apply(&registry.Grant{NS: "default", ID: "b", TTL: 1000, Spec: lease.Spec{
+		Service: "heavy", Address: "db.test:81", Meta: []lease.Pair{{Key: "weight", Value: "7"}},
 	}})
 	const six = "fd000000000000000000000000000001.0050.addr.z."
 	f.expect("mixed.service.z A", "10.0.0.1")
@@ -296,7 +297,7 @@ func TestOnlyIrregularNamesRenewTheDirectory(t *testing.T) {
 func TestAServiceThatRestartsDuringAQueryIsFoundAgain(t *testing.T) {
 	f := startServer(t, Config{})
 	f.register("default", "Web", "10.0.0.1")
-	irregular := f.Replica.IrregularServices("default") // the first half of a query
+	irregular := f.Replica.Leases().IrregularServices("default") // the first half of a query
 	f.apply(&registry.Evict{NS: "default", ID: "Web@10.0.0.1"})
 	f.server.source.(*catalog).findDirectory("default", irregular) // the second half
 	f.register("default", "Web", "10.0.0.1")

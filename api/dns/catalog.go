@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const (
@@ -92,9 +93,9 @@ func (c *catalog) findEndpoints(name parsedName) (found *endpoints, isParent boo
 		if name.namespace == consulNamespace {
 			ns = c.consulNamespace
 		} else if len(c.namespaces) == 0 {
-			ns = r.NamespaceIgnoringCase(name.namespace)
+			ns = r.Leases().NamespaceIgnoringCase(name.namespace)
 		}
-		irregular = r.IrregularServices(ns)
+		irregular = r.Leases().IrregularServices(ns)
 	})
 	if ns == "" {
 		return nil, name.parentOfSRV
@@ -175,10 +176,10 @@ func isOnlyRoom(c registry.ServiceCount) bool {
 
 // readInstances adds the listed instances of a service to svc.
 func (c *catalog) readInstances(svc *service, ns, name string) {
-	var spec registry.Spec
+	var spec lease.Spec
 	c.eachRow(registry.Query{NS: ns, Service: name}, func(row *registry.Row) {
-		ready := row.State == registry.Alive
-		fallback := row.State == registry.Held && row.Resumes != registry.Draining && wire.IsFallback(row.HeldReason)
+		ready := row.State == lease.Alive
+		fallback := row.State == lease.Held && row.Resumes != lease.Draining && wire.IsFallback(row.HeldReason)
 		if svc.size++; !row.ByTicket() && (ready || fallback || c.listUnready) {
 			row.Spec(&spec)
 			svc.addInstance(&instance{weight: 1, ready: ready, fallback: fallback, registration: registrationOf(row, &spec)}, &spec)

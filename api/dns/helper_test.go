@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const patience = time.Minute
@@ -66,7 +67,7 @@ func (f *fixture) apply(c registry.Command) {
 
 // register grants a lease with the id "service@address" and port 80.
 func (f *fixture) register(ns, service, address string, tags ...string) {
-	spec := registry.Spec{Service: service, Address: address, Port: 80, Tags: tags}
+	spec := lease.Spec{Service: service, Address: address, Port: 80, Tags: tags}
 	f.apply(&registry.Grant{NS: ns, ID: service + "@" + address, Spec: spec, TTL: 10_000})
 }
 
@@ -77,8 +78,8 @@ func (f *fixture) registerMany(service string, count int) {
 }
 
 func (f *fixture) drain(id string) {
-	lease, _ := f.Replica.Lease("default", id)
-	f.apply(&registry.Patch{NS: "default", ID: id, Epoch: lease.Epoch, State: new(registry.Draining)})
+	l, _ := f.Replica.Leases().Get("default", id)
+	f.apply(&registry.Patch{NS: "default", ID: id, Epoch: l.Epoch, State: new(lease.Draining)})
 }
 
 // newQuery makes a query from text such as "web.service.rollcall A".

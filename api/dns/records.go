@@ -10,6 +10,7 @@ import (
 	records "github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // This file reads the records of the Consul API: nodes, and the weights of services.
@@ -30,11 +31,11 @@ type record struct {
 // findRecord returns the record with a key, or nil. It decodes each revision once.
 func (c *catalog) findRecord(ns, key string) *record {
 	var (
-		l     registry.Lease
+		l     lease.Lease
 		alive bool
 	)
 	ns = records.RecordNS(ns)
-	c.node.View(func(r *registry.Replica, _ time.Duration) { l, alive = r.Lease(ns, key) })
+	c.node.View(func(r *registry.Replica, _ time.Duration) { l, alive = r.Leases().Get(ns, key) })
 	if !alive {
 		return nil
 	}
@@ -134,8 +135,8 @@ func (c *catalog) readNodeNames() (dir *directory, size int) {
 }
 
 // registrationOf names the lease of an instance that has a record, or is nil.
-func registrationOf(row *registry.Row, spec *registry.Spec) *core.Identity {
-	if !records.IsMarked(&registry.Lease{Spec: *spec}) {
+func registrationOf(row *registry.Row, spec *lease.Spec) *core.Identity {
+	if !records.IsMarked(&lease.Lease{Spec: *spec}) {
 		return nil
 	}
 	return &core.Identity{NS: row.NS, ID: row.ID()}

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	records "github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func (f *fixture) putRecord(key string, r records.Record) {
@@ -18,7 +19,7 @@ func (f *fixture) putRecord(key string, r records.Record) {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	f.apply(&registry.Grant{NS: records.RecordNS(f.server.cfg.ConsulNamespace), ID: key, Spec: registry.Spec{Address: string(data)}, TTL: 10_000})
+	f.apply(&registry.Grant{NS: records.RecordNS(f.server.cfg.ConsulNamespace), ID: key, Spec: lease.Spec{Address: string(data)}, TTL: 10_000})
 }
 
 func (f *fixture) putNode(name, address string, checks ...records.Check) {

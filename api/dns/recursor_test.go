@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // startRecursor serves on loopback, over UDP and TCP, and returns its address.
@@ -76,7 +77,7 @@ func TestRecursorsResolveOnlyTheTargetsOfOwnRecords(t *testing.T) {
 		}
 	}
 
-	f.apply(&registry.Grant{NS: "default", ID: "second", Spec: registry.Spec{Service: "db", Address: "db.test", Port: 81}, TTL: 10_000})
+	f.apply(&registry.Grant{NS: "default", ID: "second", Spec: lease.Spec{Service: "db", Address: "db.test", Port: 81}, TTL: 10_000})
 	f.expect("db.service.rollcall SRV", "+192.0.2.1, +192.0.2.1, +192.0.2.2, +2001:db8::1, +2001:db8::1, +2001:db8::1, 1 1 80 db.test., 1 1 81 db.test.")
 	for _, rr := range f.exchange("udp", newQuery("db.service.rollcall SRV")).Extra {
 		if h := rr.Header(); h.Name != "db.test." || h.Ttl != 0 {

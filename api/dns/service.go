@@ -10,8 +10,8 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // weightKey is the key in a lease's meta for the weight of its SRV record.
@@ -70,7 +70,7 @@ func newService() *service {
 }
 
 // addInstance completes an instance from its lease, and adds it.
-func (s *service) addInstance(in *instance, spec *registry.Spec) {
+func (s *service) addInstance(in *instance, spec *lease.Spec) {
 	in.target = parseTarget(spec.Address, spec.Port)
 	for _, pair := range spec.Meta {
 		if pair.Key == weightKey {

@@ -5,10 +5,11 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func (f *fixture) registerAt(address string, port uint16) {
-	spec := registry.Spec{Service: "web", Address: address, Port: port}
+	spec := lease.Spec{Service: "web", Address: address, Port: port}
 	f.apply(&registry.Grant{NS: "default", ID: fmt.Sprint("web-", port), Spec: spec, TTL: 10_000})
 }
 

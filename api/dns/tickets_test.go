@@ -5,13 +5,14 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestRoomsChangeNoAnswer(t *testing.T) {
 	f := startServer(t, Config{Unready: UnreadyLast})
 	// The rooms in capitals are more than maxSpellings, and sort before the service Shop.
 	for _, room := range []string{"SHOP", "SHOp", "SHoP", "SHop", "ShOP", "ShOp", "ShoP", "Shop", "Pay", "v2.shop", "a.b"} {
-		spec := registry.Spec{Service: room, Address: "192.0.2.66", Port: 80, Tags: []string{"v3", "x.y"}, Owner: "eve"}
+		spec := lease.Spec{Service: room, Address: "192.0.2.66", Port: 80, Tags: []string{"v3", "x.y"}, Owner: "eve"}
 		f.apply(&registry.Grant{NS: "default", ID: wire.TicketPrefix("eve") + room, Spec: spec, TTL: 10_000})
 	}
 	f.register("default", "doc:1.b", "192.0.2.66") // a gateway's room

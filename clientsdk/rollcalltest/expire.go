@@ -56,7 +56,7 @@ func (s *Server) expire(namespace, id string) error {
 }
 
 func expiryOf(r *registry.Replica, namespace, id string) (*registry.Expire, error) {
-	lease, alive := r.Lease(namespace, id)
+	lease, alive := r.Leases().Get(namespace, id)
 	if !alive {
 		if end, ok := r.Certificate(namespace, id); ok {
 			return nil, fmt.Errorf("the lease has already ended (%s)", end.Cause)

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestLeaseServiceKeepsItsMapping(t *testing.T) {
@@ -29,7 +29,7 @@ func TestDrainMarkFitsIntoFullMeta(t *testing.T) {
 		t.Error("the meta of a service counts as a drain")
 	}
 	marked := WithDrainMark(meta, false)
-	sorted := slices.IsSortedFunc(marked, func(a, b registry.Pair) int { return strings.Compare(a.Key, b.Key) })
+	sorted := slices.IsSortedFunc(marked, func(a, b lease.Pair) int { return strings.Compare(a.Key, b.Key) })
 	if !HasDrainMark(marked) || len(marked) != wire.MaxMetaPairs || !sorted || !slices.Equal(WithDrainMark(marked, false), marked) {
 		t.Errorf("meta: %v", marked)
 	}

@@ -4,7 +4,7 @@ import (
 	"maps"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // MetaExit is the key under which a lease has its Exit. The agent or rollcall run sets it just before the lease
@@ -53,6 +53,6 @@ func RetiredRecord(node string, s *Service) *Record {
 }
 
 // IsRetired reports whether a lease, which may be nil, has ExitRetired.
-func IsRetired(l *registry.Lease) bool {
+func IsRetired(l *lease.Lease) bool {
 	return l != nil && Exit(l.Spec.MetaValue(MetaExit)) == ExitRetired
 }

@@ -8,12 +8,12 @@ import (
 	"unicode"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // IsDisplaced tells whether the registration of a service is over because of its lease l:
 // another holder has taken the id, or the lease has ended and no pass can grant it again.
-func (r *Record) IsDisplaced(l *registry.Lease) bool {
+func (r *Record) IsDisplaced(l *lease.Lease) bool {
 	if l == nil {
 		return r.MainCheck().TTL == 0
 	}
@@ -21,18 +21,18 @@ func (r *Record) IsDisplaced(l *registry.Lease) bool {
 }
 
 // marker is in the meta of the leases of services that were registered here.
-var marker = registry.Pair{Key: "registered-by", Value: "consul"}
+var marker = lease.Pair{Key: "registered-by", Value: "consul"}
 
 // IsMarked tells whether a lease belongs to a record. l may be nil. A ticket can copy the marker,
 // but has no records.
-func IsMarked(l *registry.Lease) bool {
+func IsMarked(l *lease.Lease) bool {
 	return l != nil && slices.Contains(l.Spec.Meta, marker) && !l.ByTicket()
 }
 
 // LeaseSpec describes a service to other readers, without the tags and meta that exceed the
 // limits of a lease.
-func (s *Service) LeaseSpec(host string) registry.Spec {
-	spec := registry.Spec{Service: LeaseService(s.Service), Address: cmp.Or(s.Address, host), Port: s.DefaultPort(), Meta: []registry.Pair{marker}}
+func (s *Service) LeaseSpec(host string) lease.Spec {
+	spec := lease.Spec{Service: LeaseService(s.Service), Address: cmp.Or(s.Address, host), Port: s.DefaultPort(), Meta: []lease.Pair{marker}}
 	for _, tag := range s.Tags {
 		if len(spec.Tags) < wire.MaxTags && IsText(tag, wire.MaxTag) && !slices.Contains(spec.Tags, tag) {
 			spec.Tags = append(spec.Tags, tag)
@@ -40,11 +40,11 @@ func (s *Service) LeaseSpec(host string) registry.Spec {
 	}
 	for _, key := range slices.Sorted(maps.Keys(s.Meta)) {
 		if len(spec.Meta) < wire.MaxMetaPairs && IsText(key, wire.MaxMetaKey) && len(s.Meta[key]) <= wire.MaxMetaValue &&
-			key != marker.Key && (registry.Pair{Key: key, Value: s.Meta[key]}) != drainMark {
-			spec.Meta = append(spec.Meta, registry.Pair{Key: key, Value: s.Meta[key]})
+			key != marker.Key && (lease.Pair{Key: key, Value: s.Meta[key]}) != drainMark {
+			spec.Meta = append(spec.Meta, lease.Pair{Key: key, Value: s.Meta[key]})
 		}
 	}
-	slices.SortFunc(spec.Meta, func(a, b registry.Pair) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortFunc(spec.Meta, func(a, b lease.Pair) int { return strings.Compare(a.Key, b.Key) })
 	return spec
 }
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // The limits of records.
@@ -125,7 +125,7 @@ func (c *Check) Expire() {
 }
 
 // DecodeRecord returns the record in a lease, or nil if there is none.
-func DecodeRecord(l *registry.Lease) *Record {
+func DecodeRecord(l *lease.Lease) *Record {
 	var r *Record
 	if l == nil || json.Unmarshal([]byte(l.Spec.Address), &r) != nil {
 		return nil
@@ -135,7 +135,7 @@ func DecodeRecord(l *registry.Lease) *Record {
 
 // MayHaveBadCheck reports whether the record in a lease may have a check that fails or warns. It decodes nothing,
 // so a scan can skip nearly all records cheaply. l may be nil.
-func MayHaveBadCheck(l *registry.Lease) bool {
+func MayHaveBadCheck(l *lease.Lease) bool {
 	if l == nil {
 		return false
 	}

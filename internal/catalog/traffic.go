@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // metaWeight is the key in a lease's meta for the weight of its SRV record.
@@ -22,15 +23,15 @@ type Traffic struct {
 }
 
 // TrafficOf returns the Traffic of a lease.
-func TrafficOf(l *registry.Lease) Traffic {
+func TrafficOf(l *lease.Lease) Traffic {
 	return Traffic{
 		drains: Drains(l), critical: l.Spec.Check.Critical,
 		address: l.Spec.Address, port: l.Spec.Port, tags: l.Spec.Tags, weight: weightIn(l.Spec.Meta, ""),
 	}
 }
 
-func weightIn(meta []registry.Pair, fallback string) string {
-	if i := slices.IndexFunc(meta, func(p registry.Pair) bool { return p.Key == metaWeight }); i >= 0 {
+func weightIn(meta []lease.Pair, fallback string) string {
+	if i := slices.IndexFunc(meta, func(p lease.Pair) bool { return p.Key == metaWeight }); i >= 0 {
 		return meta[i].Value
 	}
 	return fallback
@@ -42,7 +43,7 @@ func (t Traffic) Patched(p *registry.Patch) Traffic {
 		t.drains, t.critical = p.Check.Critical, p.Check.Critical
 	}
 	if p.State != nil {
-		t.drains = *p.State == registry.Draining
+		t.drains = *p.State == lease.Draining
 		t.critical = t.critical && t.drains
 	}
 	if p.Address != nil {
@@ -76,8 +77,8 @@ type TrafficChange struct {
 // ChangeTo returns the change from t to after.
 func (t Traffic) ChangeTo(after Traffic) (c TrafficChange) {
 	if t.drains != after.drains {
-		if c.State = registry.Alive.String(); after.drains {
-			c.State = registry.Draining.String()
+		if c.State = lease.Alive.String(); after.drains {
+			c.State = lease.Draining.String()
 		}
 	}
 	if after.critical && !t.critical {

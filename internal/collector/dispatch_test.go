@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // shape returns a batch as a line of text with a name for each command.
@@ -98,7 +99,7 @@ func TestBatchLimits(t *testing.T) {
 		for _, id := range []string{"a", "b", "c"} {
 			b.do(b.ctx, grant(id))
 		}
-		b.do(b.ctx, &registry.Grant{ID: "big", Spec: registry.Spec{Address: string(make([]byte, 5000))}})
+		b.do(b.ctx, &registry.Grant{ID: "big", Spec: lease.Spec{Address: string(make([]byte, 5000))}})
 		b.do(b.ctx, grant("d"))
 		for _, want := range []string{
 			"renew()100 grant-a grant-b ",

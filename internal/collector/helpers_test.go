@@ -8,8 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/rollcall/rollcall/registry"
 	"go.uber.org/goleak"
+
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -81,7 +83,7 @@ func echo(b *Batch) []registry.Result {
 		case *registry.RenewNamed:
 			results[i].Beats = []registry.BeatResult{echoBeat(cmd.Epoch, cmd.Seq)}
 		case *registry.Grant:
-			results[i].Lease = &registry.Lease{ID: cmd.ID}
+			results[i].Lease = &lease.Lease{ID: cmd.ID}
 		case *registry.Expire:
 			results[i].Buried = len(cmd.Burials)
 		}

@@ -12,22 +12,24 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/rollcall/rollcall/registry"
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // heaviest returns commands of the largest size for the lengths of their texts and
 // lists.
 func heaviest() []registry.Command {
 	ns, id, text := strings.Repeat("n", 64), strings.Repeat("i", 128), strings.Repeat("t", 512)
-	state, port := registry.Draining, uint16(math.MaxUint16)
-	tags, meta := []string{text, ""}, []registry.Pair{{Key: text, Value: text}, {}}
+	state, port := lease.Draining, uint16(math.MaxUint16)
+	tags, meta := []string{text, ""}, []lease.Pair{{Key: text, Value: text}, {}}
 	messages := make([]registry.MessageID, 1000)
 	burials := make([]registry.Burial, 200)
 	for i := range burials {
 		burials[i] = registry.Burial{Epoch: math.MaxUint64, Seq: math.MaxUint64, AgeMS: math.MaxUint32}
 	}
-	spec := registry.Spec{Service: ns, Address: text, Port: port, Tags: tags, Meta: meta}
+	spec := lease.Spec{Service: ns, Address: text, Port: port, Tags: tags, Meta: meta}
 	return []registry.Command{
 		&registry.Grant{NS: ns, ID: id, Key: text, TTL: math.MaxUint32, Spec: spec},
 		&registry.Patch{NS: ns, ID: id, Epoch: math.MaxUint64, State: &state, Address: &text, Port: &port, Tags: &tags, Meta: &meta},

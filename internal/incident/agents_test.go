@@ -10,31 +10,32 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // playAgent gives an agent the meta for some findings: the failed check "disk", and ids with a certificate.
 func (p *player) playAgent(verb, machine string, findings []string) {
 	p.Helper()
-	var meta []registry.Pair
+	var meta []lease.Pair
 	var expiries []catalog.Expiry
 	for _, name := range findings {
 		if name == "disk" {
-			meta = append(meta, registry.Pair{Key: catalog.MetaFailedChecks, Value: "disk: full"})
+			meta = append(meta, lease.Pair{Key: catalog.MetaFailedChecks, Value: "disk: full"})
 		} else {
 			expiries = append(expiries, catalog.Expiry{ID: name, At: time.UnixMilli(incidenttest.Dawn).AddDate(0, 0, 9)})
 		}
 	}
 	for key, value := range catalog.CertificateMeta(expiries) {
 		if value != "" {
-			meta = append(meta, registry.Pair{Key: key, Value: value})
+			meta = append(meta, lease.Pair{Key: key, Value: value})
 		}
 	}
-	slices.SortFunc(meta, func(a, b registry.Pair) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortFunc(meta, func(a, b lease.Pair) int { return strings.Compare(a.Key, b.Key) })
 	id := catalog.MachineID(machine)
-	if l, _ := p.Replica.Lease(ns, id); verb == "says" {
+	if l, _ := p.Replica.Leases().Get(ns, id); verb == "says" {
 		p.MustApply(&registry.Patch{NS: ns, ID: id, Epoch: l.Epoch, Meta: &meta})
 	} else {
-		p.Register(id, registry.Spec{Service: catalog.AgentService, Meta: meta})
+		p.Register(id, lease.Spec{Service: catalog.AgentService, Meta: meta})
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // exits has the verbs for a container that exits by itself with 0, and for an instance that its agent's file has lost.
@@ -17,12 +18,12 @@ var exits = map[string]catalog.Exit{
 // listed gets a lease for that.
 func (p *player) playExit(exit catalog.Exit, id string) {
 	p.Helper()
-	meta := []registry.Pair{{Key: catalog.MetaExit, Value: string(exit)}}
-	if l, alive := p.Replica.Lease(ns, id); alive {
+	meta := []lease.Pair{{Key: catalog.MetaExit, Value: string(exit)}}
+	if l, alive := p.Replica.Leases().Get(ns, id); alive {
 		p.Act("drain", id)
 		p.MustApply(&registry.Patch{NS: ns, ID: id, Epoch: l.Epoch, Meta: &meta})
 	} else {
-		p.Grant(id, &registry.Grant{NS: ns, ID: id, TTL: incidenttest.DefaultTTL, Draining: true, Spec: registry.Spec{Service: serviceOf(id), Port: 80, Meta: meta}})
+		p.Grant(id, &registry.Grant{NS: ns, ID: id, TTL: incidenttest.DefaultTTL, Draining: true, Spec: lease.Spec{Service: serviceOf(id), Port: 80, Meta: meta}})
 	}
 	p.Act("leave", id)
 }

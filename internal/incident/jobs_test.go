@@ -72,7 +72,7 @@ func (c calendar) playStep(i int, step string) {
 		c.MustApply(&registry.Grant{NS: ns, ID: "backup", TTL: 1000 * 60 * minute})
 	case "has":
 		j := c.load().Wire(false)
-		l, alive := c.Replica.Lease(ns, "backup")
+		l, alive := c.Replica.Leases().Get(ns, "backup")
 		if end, _ := c.Replica.Certificate(ns, "backup"); !alive {
 			l.Spec, _ = end.Spec()
 		}

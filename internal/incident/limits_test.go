@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func newPlayer(t testing.TB, script string) *player {
@@ -36,7 +37,7 @@ func (p *player) crowd(in string, n int, service func(i int) string) (deaths []*
 	for i := 0; i < n; i += 1000 {
 		var grants []registry.Command
 		for j := i; j < min(n, i+1000); j++ {
-			grants = append(grants, &registry.Grant{NS: in, ID: fmt.Sprint("i", j), TTL: incidenttest.DefaultTTL, Spec: registry.Spec{Service: service(j)}})
+			grants = append(grants, &registry.Grant{NS: in, ID: fmt.Sprint("i", j), TTL: incidenttest.DefaultTTL, Spec: lease.Spec{Service: service(j)}})
 		}
 		x := &registry.Expire{Term: 1}
 		for _, r := range p.CommitAfter(0, grants...) {

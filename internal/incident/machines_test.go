@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // runOnHosts plays a script with and without failovers. Besides the steps of player, it has these:
@@ -38,8 +39,8 @@ func runOnHosts(t *testing.T, script string) {
 func (p *player) playOnHost(step string) {
 	p.Helper()
 	args := strings.Fields(step)
-	onHost := func(service string) registry.Spec {
-		return registry.Spec{Service: service, Meta: []registry.Pair{{Key: hostname.MetaKey, Value: args[2]}}}
+	onHost := func(service string) lease.Spec {
+		return lease.Spec{Service: service, Meta: []lease.Pair{{Key: hostname.MetaKey, Value: args[2]}}}
 	}
 
 	switch args[0] {
@@ -144,18 +145,18 @@ func TestHostsLeaveTheMachinesOfAnIncidentAlone(t *testing.T) {
 }
 
 func TestFailureSaysWhereItRan(t *testing.T) {
-	meta := []registry.Pair{{Key: hostname.MetaKey, Value: "db1"}}
+	meta := []lease.Pair{{Key: hostname.MetaKey, Value: "db1"}}
 
 	for _, tc := range []struct {
 		name, id     string
-		spec         registry.Spec
+		spec         lease.Spec
 		text, reason string // how each begins
 	}{
-		{"worker", "w", registry.Spec{Service: "web"}, "w (web, on db1) expired", "0 of 1 instance healthy; w on db1 expired"},
-		{"only a port", "w", registry.Spec{Service: "web", Port: 80}, "w (web, :80 on db1) expired", "0 of 1 instance healthy; w on db1 expired"},
-		{"address", "w", registry.Spec{Service: "web", Address: "10.0.0.1"}, "w (web, 10.0.0.1) expired", "0 of 1 instance healthy; w expired"},
-		{"named after its host", "db1", registry.Spec{Service: "web"}, "db1 (web) expired", "0 of 1 instance healthy; db1 expired"},
-		{"no service", "w", registry.Spec{}, "w (on db1) expired", "it ran on db1, and expired"},
+		{"worker", "w", lease.Spec{Service: "web"}, "w (web, on db1) expired", "0 of 1 instance healthy; w on db1 expired"},
+		{"only a port", "w", lease.Spec{Service: "web", Port: 80}, "w (web, :80 on db1) expired", "0 of 1 instance healthy; w on db1 expired"},
+		{"address", "w", lease.Spec{Service: "web", Address: "10.0.0.1"}, "w (web, 10.0.0.1) expired", "0 of 1 instance healthy; w expired"},
+		{"named after its host", "db1", lease.Spec{Service: "web"}, "db1 (web) expired", "0 of 1 instance healthy; db1 expired"},
+		{"no service", "w", lease.Spec{}, "w (on db1) expired", "it ran on db1, and expired"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			p := &player{World: incidenttest.NewWorld(t, registry.Retention{})}

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const (
@@ -114,7 +115,7 @@ func serviceOf(id string) string {
 
 func (p *player) playVerb(verb, id string) {
 	p.Helper()
-	spec := registry.Spec{Service: serviceOf(id), Tags: []string{"tag-" + id}}
+	spec := lease.Spec{Service: serviceOf(id), Tags: []string{"tag-" + id}}
 	switch verb {
 	case "up":
 	case "starting":
@@ -143,7 +144,7 @@ func (p *player) playVerb(verb, id string) {
 }
 
 func (p *player) epochOf(id string) uint64 {
-	l, _ := p.Replica.Lease(ns, id)
+	l, _ := p.Replica.Leases().Get(ns, id)
 	return l.Epoch
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestServiceStaysExpected(t *testing.T) {
@@ -197,8 +198,8 @@ func TestRenamedConsulServiceIsRetired(t *testing.T) {
 
 func TestServerMayRegisterAsWork(t *testing.T) {
 	p := newPlayer(t, "1m")
-	meta := []registry.Pair{{Key: catalog.MetaExit, Value: string(catalog.ExitFinished)}}
-	p.Register("etl-1", registry.Spec{Service: "etl", Port: 9100, Meta: meta})
+	meta := []lease.Pair{{Key: catalog.MetaExit, Value: string(catalog.ExitFinished)}}
+	p.Register("etl-1", lease.Spec{Service: "etl", Port: 9100, Meta: meta})
 	p.playAll("1m; leave etl-1; 1h; news:; open:")
 }
 

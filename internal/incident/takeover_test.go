@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // leadingPlayer plays scripts on a replica that serves as the leader, and whose lease clock runs. Registering a live id
@@ -30,7 +31,7 @@ func newLeadingPlayer(t *testing.T) *leadingPlayer {
 	p.Applied = func(out *registry.Outcome) {
 		for _, e := range out.Events {
 			if e.Type == registry.EventReplaced {
-				p.replaced[e.ID] = e.Certificate.Epoch
+				p.replaced[e.ID] = e.EndRecord.Epoch
 			}
 		}
 	}
@@ -78,18 +79,18 @@ func (p *leadingPlayer) playStep(step string) {
 
 	verb, rest, _ := strings.Cut(step, " ")
 	id, arg, _ := strings.Cut(rest, " ")
-	l, _ := p.Replica.Lease(ns, id)
+	l, _ := p.Replica.Leases().Get(ns, id)
 	switch verb {
 	case "late-beat":
 		p.Apply(&registry.Renew{NS: ns, Beats: registry.Beats(nil).Append(p.replaced[id], 2)})
 	case "late-leave":
 		p.Apply(&registry.Leave{NS: ns, ID: id, Epoch: p.replaced[id]})
 	case "late-patch":
-		p.Apply(&registry.Patch{NS: ns, ID: id, Epoch: p.replaced[id], State: new(registry.Draining)})
+		p.Apply(&registry.Patch{NS: ns, ID: id, Epoch: p.replaced[id], State: new(lease.Draining)})
 	case "continue":
 		p.Grant(id, &registry.Grant{NS: ns, ID: id, TTL: p.TTL, Spec: l.Spec, Continues: l.Epoch})
 	case "move":
-		p.Register(id, registry.Spec{Service: arg})
+		p.Register(id, lease.Spec{Service: arg})
 	case "election":
 		p.elect()
 	case "rebuild":
@@ -195,8 +196,8 @@ func TestLoopsOfTakeovers(t *testing.T) {
 
 func TestAKillNamesTheOldHolder(t *testing.T) {
 	p := newLeadingPlayer(t)
-	onHost := func(host string) registry.Spec {
-		return registry.Spec{Service: "web", Meta: []registry.Pair{{Key: hostname.MetaKey, Value: host}}}
+	onHost := func(host string) lease.Spec {
+		return lease.Spec{Service: "web", Meta: []lease.Pair{{Key: hostname.MetaKey, Value: host}}}
 	}
 	p.Register("web-1", onHost("old"))
 	p.playScript("1m")

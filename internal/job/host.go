@@ -8,16 +8,16 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // maxHost limits the host name of a run, in bytes.
 const maxHost = 64
 
-func isHostPair(p registry.Pair) bool { return p.Key == hostname.MetaKey }
+func isHostPair(p lease.Pair) bool { return p.Key == hostname.MetaKey }
 
 // hostIn returns the host name in the meta of a lease or of a ping, or "".
-func hostIn(meta []registry.Pair) string {
+func hostIn(meta []lease.Pair) string {
 	if i := slices.IndexFunc(meta, isHostPair); i >= 0 {
 		return words.Line(meta[i].Value, maxHost)
 	}
@@ -56,7 +56,7 @@ func (j *Job) fitHost() {
 		}
 	}
 
-	if len(keys) >= registry.MaxMetaPairs {
+	if len(keys) >= lease.MaxMetaPairs {
 		j.setHost("")
 	}
 }
@@ -68,8 +68,8 @@ func (j *Job) setHost(host string) {
 	merge.Remove = slices.DeleteFunc(slices.Clone(merge.Remove), func(key string) bool { return key == hostname.MetaKey })
 
 	if host != "" {
-		merge.Set = append(merge.Set, registry.Pair{Key: hostname.MetaKey, Value: host})
-		slices.SortFunc(merge.Set, func(a, b registry.Pair) int { return strings.Compare(a.Key, b.Key) })
+		merge.Set = append(merge.Set, lease.Pair{Key: hostname.MetaKey, Value: host})
+		slices.SortFunc(merge.Set, func(a, b lease.Pair) int { return strings.Compare(a.Key, b.Key) })
 	} else if slices.ContainsFunc(j.leaseMeta, isHostPair) {
 		merge.Remove = append(merge.Remove, hostname.MetaKey)
 	}

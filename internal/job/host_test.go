@@ -8,17 +8,18 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // reportWithMeta commits a report from a host that sets the keys, and returns the meta of the lease.
-func (r *replica) reportWithMeta(t *testing.T, report Report, host string, keys ...string) []registry.Pair {
+func (r *replica) reportWithMeta(t *testing.T, report Report, host string, keys ...string) []lease.Pair {
 	t.Helper()
 	report.Ping = registry.Ping{NS: "a", ID: "job", DefaultTTL: 3_600_000}
 	for _, key := range keys {
-		report.Ping.Meta.Set = append(report.Ping.Meta.Set, registry.Pair{Key: key, Value: "x"})
+		report.Ping.Meta.Set = append(report.Ping.Meta.Set, lease.Pair{Key: key, Value: "x"})
 	}
 	if host != "" {
-		report.Ping.Meta.Set = append(report.Ping.Meta.Set, registry.Pair{Key: hostname.MetaKey, Value: host})
+		report.Ping.Meta.Set = append(report.Ping.Meta.Set, lease.Pair{Key: hostname.MetaKey, Value: host})
 	}
 
 	j := Load(r.View, "a", "job")
@@ -28,7 +29,7 @@ func (r *replica) reportWithMeta(t *testing.T, report Report, host string, keys 
 	if code := r.apply(1000, j.Command(0)).Code; code != core.OK {
 		t.Fatalf("%v: code %d", keys, code)
 	}
-	l, _ := r.Replica.Lease("a", "job")
+	l, _ := r.Replica.Leases().Get("a", "job")
 	return l.Spec.Meta
 }
 
@@ -37,14 +38,14 @@ func TestHostYieldsToTheMetaOfAJob(t *testing.T) {
 		for _, lastHost := range []string{"db1", ""} {
 			t.Run(name+"/"+lastHost, func(t *testing.T) {
 				r := newReplica()
-				for i := range registry.MaxMetaPairs - 1 {
+				for i := range lease.MaxMetaPairs - 1 {
 					if meta := r.reportWithMeta(t, report, "db1", fmt.Sprint("k", i)); hostIn(meta) != "db1" {
 						t.Fatalf("no host in %v", meta)
 					}
 				}
 
 				for range 2 {
-					if meta := r.reportWithMeta(t, report, lastHost, "last"); len(meta) != registry.MaxMetaPairs || hostIn(meta) != "" {
+					if meta := r.reportWithMeta(t, report, lastHost, "last"); len(meta) != lease.MaxMetaPairs || hostIn(meta) != "" {
 						t.Fatalf("got %v", meta)
 					}
 				}

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // The limits of the jobs that have a record. Declared jobs may take as many again, so that pings
@@ -34,7 +35,7 @@ func readBasis(r *registry.Replica, who core.Identity) basis {
 	record, expectation, heartbeats := ledger.JobKeys(who)
 	b := basis{stored: r.IncidentValue(record), expectation: r.IncidentValue(expectation), heartbeats: r.IncidentValue(heartbeats)}
 	b.origin, b.restored = r.Origin(), r.WasRestored()
-	if b.epoch = r.EpochOf(who.NS, who.ID); b.epoch == 0 {
+	if b.epoch = r.Leases().EpochOf(who.NS, who.ID); b.epoch == 0 {
 		end, _ := r.Certificate(who.NS, who.ID)
 		b.ended = end.Epoch
 	}
@@ -51,9 +52,9 @@ type Job struct {
 	isInstance  bool             // see IsInstance
 	wasForeign  bool             // its last lease was not pinged
 
-	leaseLabels labels          // of the pinged lease, or else of its end record
-	leaseMeta   []registry.Pair // likewise
-	leaseEnds   int64           // cluster time
+	leaseLabels labels       // of the pinged lease, or else of its end record
+	leaseMeta   []lease.Pair // likewise
+	leaseEnds   int64        // cluster time
 
 	now       wire.Time // by the leader's clock
 	clusterMS int64
@@ -71,24 +72,24 @@ type Job struct {
 // Load reads a job, and brings it up to date with its lease and its expectation.
 func Load(view ledger.View, ns, id string) *Job {
 	j := &Job{who: core.Identity{NS: ns, ID: id}}
-	var lease registry.Lease
-	var end registry.Certificate
+	var l lease.Lease
+	var end lease.EndRecord
 	var succeededAt int64
 	view(func(r *registry.Replica, mono time.Duration) {
 		j.basis, j.revision = readBasis(r, j.who), r.Revision()
 		j.now, j.clusterMS = wire.Time(r.WallNow(mono)), int64(r.ClusterNow(mono))
-		if lease, _ = r.Lease(ns, id); lease.Spec.Pinged {
-			j.leaseEnds = j.clusterMS + r.Remaining(lease.Slot, mono)
-		} else if lease.Epoch == 0 {
+		if l, _ = r.Leases().Get(ns, id); l.Spec.Pinged {
+			j.leaseEnds = j.clusterMS + r.Remaining(l.Slot, mono)
+		} else if l.Epoch == 0 {
 			end, _ = r.Certificate(ns, id)
-			if lease.Spec, _ = end.Spec(); lease.Spec.Pinged && j.basis.stored == "" {
+			if l.Spec, _ = end.Spec(); l.Spec.Pinged && j.basis.stored == "" {
 				succeededAt = lastPlainSuccess(r, &end)
 			}
 		}
 	})
-	leased, ended := lease.Epoch != 0 && lease.Spec.Pinged, lease.Epoch == 0 && lease.Spec.Pinged
-	if j.foreign = lease.Epoch != 0 && !leased; lease.Spec.Pinged {
-		j.leaseLabels, j.leaseMeta = labels{lease.Spec.Service, lease.Spec.Tags}, lease.Spec.Meta
+	leased, ended := l.Epoch != 0 && l.Spec.Pinged, l.Epoch == 0 && l.Spec.Pinged
+	if j.foreign = l.Epoch != 0 && !leased; l.Spec.Pinged {
+		j.leaseLabels, j.leaseMeta = labels{l.Spec.Service, l.Spec.Tags}, l.Spec.Meta
 	}
 	j.wasForeign = end.Epoch != 0 && !ended
 	j.record, j.recorded = decode(j.basis.stored)
@@ -99,9 +100,9 @@ func Load(view ledger.View, ns, id string) *Job {
 	case j.recorded:
 		j.exists = true
 	case leased:
-		j.infer(lease.TTL, lease.RenewedAt, lease.RenewedAt)
+		j.infer(l.TTL, l.RenewedAt, l.RenewedAt)
 		j.Expires = j.leaseEnds
-		if j.isBeforeRestore(wire.Time(lease.RenewedAt)) { // the restore may have given the lease a full TTL
+		if j.isBeforeRestore(wire.Time(l.RenewedAt)) { // the restore may have given the lease a full TTL
 			j.Due = min(j.dueAfter(j.originTime()), j.now+wire.Time(j.leaseEnds-j.clusterMS))
 		}
 	case ended && end.Died():
@@ -137,9 +138,9 @@ func (j *Job) infer(ttl uint32, renewedAt, succeededAt int64) {
 }
 
 // followEnd records an expiry, an eviction or a leave that happened after the last write.
-func (j *Job) followEnd(end *registry.Certificate, declared bool) {
+func (j *Job) followEnd(end *lease.EndRecord, declared bool) {
 	switch {
-	case end.Cause == registry.CauseExpired:
+	case end.Cause == lease.CauseExpired:
 		j.giveUp(wire.Time(end.At)).Revision = end.Revision
 	case end.Died():
 		run := j.add(wire.Run{Result: wire.RunFailed, Reason: end.Reason, EndedAt: wire.Time(end.At)})

@@ -84,7 +84,7 @@ func TestLeaderRenewsALeaseThatIsCapped(t *testing.T) {
 	for range 60 {
 		_, err := s.Sweep(t.Context())
 		r.apply(sweepEveryMS, &registry.Check{})
-		if l, _ := r.Replica.Lease("a", "job"); err != nil || l.TTL != 8000 || r.Wall-l.RenewedAt > 6000 || l.Seq > 16 {
+		if l, _ := r.Replica.Leases().Get("a", "job"); err != nil || l.TTL != 8000 || r.Wall-l.RenewedAt > 6000 || l.Seq > 16 {
 			t.Fatalf("at %d: %+v, %v", r.Wall, l, err)
 		}
 	}

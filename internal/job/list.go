@@ -75,7 +75,7 @@ func (l *Lister) load(view ledger.View, ns string, ids []string, prefix string) 
 
 		var now version
 		view(func(r *registry.Replica, _ time.Duration) {
-			now = version{readBasis(r, core.Identity{NS: ns, ID: id}), r.LeaseRevision(ns, id)}
+			now = version{readBasis(r, core.Identity{NS: ns, ID: id}), r.Leases().RevisionOf(ns, id)}
 		})
 		if same, ok := before[id]; ok && same.version == now {
 			jobs, known[id] = append(jobs, same.job), same

@@ -2,7 +2,7 @@ package job
 
 import (
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // A pause hides a job's trouble, and does not end it. Results count as at any other time, but no run is due:
@@ -53,7 +53,7 @@ func (j *Job) raiseAgain(bad *run) {
 }
 
 // ResumedStreak returns how many bad runs in a row the job has had, if Resume has ended the lease. Otherwise it returns 0.
-func (j *Job) ResumedStreak(end *registry.Certificate) int { return j.runOf(end).ResumedStreak }
+func (j *Job) ResumedStreak(end *lease.EndRecord) int { return j.runOf(end).ResumedStreak }
 
 // endDuringPause lets a result count, and ends the lease cleanly so that it raises no alert.
 func (j *Job) endDuringPause(r *Report, ended *run, repeated bool) {

@@ -2,13 +2,13 @@ package job
 
 import (
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // RunOf returns the recorded run that has ended a lease, or the zero value.
-func (j *Job) RunOf(end *registry.Certificate) wire.Run { return j.runOf(end).Run }
+func (j *Job) RunOf(end *lease.EndRecord) wire.Run { return j.runOf(end).Run }
 
-func (j *Job) runOf(end *registry.Certificate) (found run) {
+func (j *Job) runOf(end *lease.EndRecord) (found run) {
 	for _, r := range j.Runs {
 		if j.recorded && r.Revision > found.Revision && (r.Revision == end.Revision || r.Revision < end.Revision && end.Failed && r.Reason == end.Reason) {
 			found = *r

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/node/space"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // smallMemory holds a state of about 2.5 MB.
@@ -166,9 +167,9 @@ func TestMemoryRefusesMailAndThenGrants(t *testing.T) {
 		}
 
 		c.renewLease(via, "held", held.Epoch, 1)
-		patch := &registry.Patch{NS: "default", ID: "held", Epoch: held.Epoch, State: new(registry.Draining)}
+		patch := &registry.Patch{NS: "default", ID: "held", Epoch: held.Epoch, State: new(lease.Draining)}
 		c.mustCommit(via, patch)
-		patch.Meta = &[]registry.Pair{{Key: "k", Value: strings.Repeat("m", 500)}}
+		patch.Meta = &[]lease.Pair{{Key: "k", Value: strings.Repeat("m", 500)}}
 		if _, err := via.commit(c.t.Context(), patch); err == nil {
 			t.Error("a patch that enlarges a lease: got no error, want a refusal")
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // askCluster is the question by which a follower gets the leader's view of the cluster.
@@ -46,7 +47,7 @@ func (n *Node) LocalCluster() (wire.Cluster, error) {
 		History:    n.historyReach(),
 	}
 	n.store.View(func(r *registry.Replica, mono time.Duration) {
-		c.Revision, c.Protection = r.Revision(), toWireProtection(r.Holds(r.ClusterNow(mono)))
+		c.Revision, c.Protection = r.Revision(), toWireProtection(r.Leases().Holds(r.ClusterNow(mono)))
 	})
 	if n.terms.Serving() != 0 {
 		c.RulesBlocked, c.RulesHeld = n.leader.BlockedRules(), n.leader.HeldRules()
@@ -114,7 +115,7 @@ func (n *Node) leaderShortages() []wire.Shortage {
 func (n *Node) AnyDiskFull() bool { return n.space.AnyDiskFull() }
 
 // toWireProtection returns the leases that are held, for the API.
-func toWireProtection(holds []registry.HoldStatus) wire.Protection {
+func toWireProtection(holds []lease.HoldStatus) wire.Protection {
 	p := wire.Protection{Active: len(holds) > 0}
 	for _, h := range holds {
 		p.Holds = append(p.Holds, wire.Held{

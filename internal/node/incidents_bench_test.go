@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // BenchmarkBeatsDuringMassDeath lets 100,000 leases of a real node expire, a third each without a
@@ -71,7 +72,7 @@ func beatThroughMassDeath(b *testing.B, n *Node) (times []time.Duration) {
 		deaths, ttl = 1000, time.Second
 	}
 	grant := func(id, service string, ttl time.Duration) uint64 {
-		r, err := n.commit(b.Context(), &registry.Grant{NS: "default", ID: id, TTL: uint32(ttl.Milliseconds()), Spec: registry.Spec{Service: service}})
+		r, err := n.commit(b.Context(), &registry.Grant{NS: "default", ID: id, TTL: uint32(ttl.Milliseconds()), Spec: lease.Spec{Service: service}})
 		if err != nil || r.Code != core.OK {
 			b.Errorf("grant: %v, code %v", err, r.Code)
 			return 0

@@ -195,7 +195,7 @@ func TestMassExpiryIsDecidedAtThePaceOfTheLog(t *testing.T) {
 			most = max(most, r.collector.QueuedBurials())
 		}
 		c.delayWrites(0)
-		if left := readReplica(r.Node, (*registry.Replica).Len); left > 0 || most < maxJudged || most >= 2*maxJudged {
+		if left := r.countLeases(); left > 0 || most < maxJudged || most >= 2*maxJudged {
 			c.t.Errorf("%d leases are left, and up to %d decisions waited", left, most)
 		}
 	})
@@ -224,7 +224,7 @@ func TestLockPassesOnDuringMassExpiry(t *testing.T) {
 		defer c.delayWrites(0)
 		sleep((1100 + 250) * time.Millisecond)
 		holder := readReplica(r.Node, func(r *registry.Replica) string { return r.Lock("default", "lock", 0).Holders[0].ID })
-		if left := readReplica(r.Node, (*registry.Replica).Len); holder != "lock:2" || left < maxJudged {
+		if left := r.countLeases(); holder != "lock:2" || left < maxJudged {
 			c.t.Errorf("%s holds the lock while %d leases are left", holder, left)
 		}
 	})

@@ -13,14 +13,15 @@ import (
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // grantMachine grants the leases of an agent with the service web, which nobody renews.
-func (c *cluster) grantMachine(node, address string, ttl time.Duration) (web *registry.Lease) {
+func (c *cluster) grantMachine(node, address string, ttl time.Duration) (web *lease.Lease) {
 	c.t.Helper()
 	id := catalog.MachineID(node)
 	spec := (&catalog.Service{Service: "web", Port: 80}).LeaseSpec(address)
-	spec.Parent = registry.Parent{ID: id, Epoch: c.registerInstance(id, catalog.AgentService, ttl).Epoch}
+	spec.Parent = lease.Parent{ID: id, Epoch: c.registerInstance(id, catalog.AgentService, ttl).Epoch}
 	granted, err := c.awaitLeader().Do(c.t.Context(), &registry.Grant{NS: wire.DefaultNS, ID: "web@" + node, Spec: spec}, func() {})
 	if err != nil || granted.Code != core.OK {
 		c.t.Fatalf("grant of web@%s: %v, %v", node, granted.Code, err)
@@ -72,7 +73,7 @@ func TestReadersSeeTheServicesOfAgentsAsInstances(t *testing.T) {
 		c.grantMachine("a", "10.1.0.1", time.Minute)
 		web := c.grantMachine("b", "10.1.0.2", 2*time.Minute)
 		expect(wire.StatusOK, wire.Counts{Alive: 2}, 0, "10.1.0.1:80", "10.1.0.2:80")
-		fail := &registry.Patch{NS: web.NS, ID: web.ID, Epoch: web.Epoch, State: new(registry.Draining), Check: &registry.CheckResult{Critical: true}}
+		fail := &registry.Patch{NS: web.NS, ID: web.ID, Epoch: web.Epoch, State: new(lease.Draining), Check: &lease.CheckResult{Critical: true}}
 		if _, err := r.Do(c.t.Context(), fail, func() {}); err != nil {
 			c.t.Fatal(err)
 		}

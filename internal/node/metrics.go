@@ -57,7 +57,7 @@ func (n *Node) registerGauges() error {
 		read       func() float64
 	}{
 		{"leases", "Live leases in this node's replica.", func() float64 { return float64(n.countLeases()) }},
-		{"leases_held", "Leases past their TTL that are held instead of expired, in this node's replica.", func() float64 { return float64(readReplica(n, (*registry.Replica).Held)) }},
+		{"leases_held", "Leases past their TTL that are held instead of expired, in this node's replica.", func() float64 { return float64(n.countHeld()) }},
 		{"revision", "Revision of this node's replica.", func() float64 { return float64(n.currentRevision()) }},
 		{"serving", "1 while this node serves as leader and runs the expiry loop, else 0.", func() float64 { return boolValue(n.terms.Serving() != 0) }},
 		{"expiry_suspended", "1 while this node serves as leader but expires no lease because of a stall or overload, else 0.", func() float64 {
@@ -117,7 +117,13 @@ func (n *Node) expiryStatus() (suspended bool, delay time.Duration) {
 	return suspended, delay
 }
 
-func (n *Node) countLeases() int { return readReplica(n, (*registry.Replica).Len) }
+func (n *Node) countLeases() int {
+	return readReplica(n, func(r *registry.Replica) int { return r.Leases().Len() })
+}
+
+func (n *Node) countHeld() int {
+	return readReplica(n, func(r *registry.Replica) int { return r.Leases().CountHeld() })
+}
 
 func (n *Node) stalenessSeconds() float64 {
 	s := n.Status()
@@ -151,13 +157,13 @@ func (n *Node) publishRestore(revision uint64) {
 func (m *metrics) countOutcome(o *registry.Outcome) {
 	m.holds.Add(float64(o.Holds))
 	for i := range o.Events {
-		if e := &o.Events[i]; e.Type == registry.EventExpired && e.Certificate != nil {
-			if e.Certificate.WithParent && catalog.IsRecordNS(e.NS) { // no client sees it
+		if e := &o.Events[i]; e.Type == registry.EventExpired && e.EndRecord != nil {
+			if e.EndRecord.WithParent && catalog.IsRecordNS(e.NS) { // no client sees it
 				continue
 			}
 			m.buried.Inc()
-			if !e.Certificate.WithParent { // else it repeats the lateness of the parent
-				m.lateness.Observe(float64(e.Certificate.OverdueMS) / 1000)
+			if !e.EndRecord.WithParent { // else it repeats the lateness of the parent
+				m.lateness.Observe(float64(e.EndRecord.OverdueMS) / 1000)
 			}
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/dns"
 	"github.com/rollcall/rollcall/internal/service"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 var update = flag.Bool("update", false, "rewrite the tables in docs/reference/metrics.md")
@@ -89,8 +90,8 @@ func TestLatenessLeavesOutChildrenThatEndWithTheirParent(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	m := newMetrics(reg)
 	m.countOutcome(&registry.Outcome{Events: []registry.Event{
-		{Type: registry.EventExpired, Certificate: &registry.Certificate{}},
-		{Type: registry.EventExpired, Certificate: &registry.Certificate{WithParent: true}},
+		{Type: registry.EventExpired, EndRecord: &lease.EndRecord{}},
+		{Type: registry.EventExpired, EndRecord: &lease.EndRecord{WithParent: true}},
 	}})
 	families, err := reg.Gather()
 	if err != nil {

@@ -181,6 +181,6 @@ func TestRenewalsAreShedLast(t *testing.T) {
 
 // hasLease reports whether a lease is alive in the replica of a node.
 func (r *runningNode) hasLease(id string) (lives bool) {
-	r.store.View(func(replica *registry.Replica, _ time.Duration) { _, lives = replica.Lease("default", id) })
+	r.store.View(func(replica *registry.Replica, _ time.Duration) { _, lives = replica.Leases().Get("default", id) })
 	return lives
 }

@@ -78,7 +78,7 @@ func (n *Node) awaitExplanation(ctx context.Context, began time.Time, code core.
 
 func (n *Node) holdsEpoch(ns, id string, epoch uint64) (same bool) {
 	n.store.View(func(r *registry.Replica, _ time.Duration) {
-		holderNS, holder, ok := r.Holder(epoch)
+		holderNS, holder, ok := r.Leases().Holder(epoch)
 		same = ok && holderNS == ns && holder == id
 	})
 	return same

@@ -138,8 +138,8 @@ func (p stormPlan) checkAfterwards(c *cluster, others []stormClient) {
 	sleep(maxHold + 10*time.Second) // no client renews any more, and no TTL is longer than 5 s
 	for _, r := range c.nodes {
 		r.View(func(state *registry.Replica, _ time.Duration) {
-			if state.Len() > 0 {
-				c.t.Errorf("on %s %d leases did not end, %d are held", r.name, state.Len(), state.Held())
+			if state.Leases().Len() > 0 {
+				c.t.Errorf("on %s %d leases did not end, %d are held", r.name, state.Leases().Len(), state.Leases().CountHeld())
 			}
 		})
 	}

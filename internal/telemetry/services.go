@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const (
@@ -49,13 +51,13 @@ type series struct {
 type serviceCounts struct{ alive, all, aliveJobs, jobs int }
 
 func countsOf(r *registry.Replica, ns, service string) (c serviceCounts) {
-	c.alive, c.all = r.Instances(ns, service)
-	c.aliveJobs, c.jobs = r.JobInstances(ns, service)
+	c.alive, c.all = r.Leases().Instances(ns, service)
+	c.aliveJobs, c.jobs = r.Leases().JobInstances(ns, service)
 	return c
 }
 
 // Services is a collector with series for a bounded number of services. Only instances count
-// (see registry.Spec.IsInstance), so the rooms of presence never appear. A service keeps its
+// (see lease.Spec.IsInstance), so the rooms of presence never appear. A service keeps its
 // series until it has no open incident, and has had no instance for keepDeadService. Before that, it
 // gives them up only to a waiting service, and only if no instance has died: an alert may depend on them.
 type Services struct {
@@ -87,12 +89,12 @@ func (s *Services) Observe(events []registry.Event, recent bool) {
 	defer s.mu.Unlock()
 	for i := range events {
 		e := &events[i]
-		for _, l := range [...]*registry.Lease{e.Before, e.Lease} {
+		for _, l := range [...]*lease.Lease{e.Before, e.Lease} {
 			if l == nil || !l.Spec.IsInstance() {
 				continue
 			}
 			t := registry.ServiceTrace{NS: l.NS, Service: l.Spec.Service, Pinged: l.Spec.Pinged, Seen: e.At, Expired: e.Type == registry.EventExpired}
-			t.Failed = e.Certificate != nil && (e.Certificate.Failed || e.Certificate.Cause == registry.CauseEvicted)
+			t.Failed = e.EndRecord != nil && (e.EndRecord.Failed || e.EndRecord.Cause == lease.CauseEvicted)
 			t.Job = !incident.Serves("", incident.Lease{Service: t.Service, Pinged: l.Spec.Pinged, Addressed: l.Spec.Address != "" || l.Spec.Port != 0})
 			switch one := s.note(t, !s.queued); {
 			case one == nil || !recent || t.Job && one.servedAt != 0:
@@ -231,7 +233,7 @@ func (s *Services) retire(r *registry.Replica, now int64, troubled map[serviceNa
 		if !isOld(one.seen, now) || troubled[name] {
 			continue
 		}
-		if _, all := r.Instances(name.ns, name.service); all > 0 {
+		if _, all := r.Leases().Instances(name.ns, name.service); all > 0 {
 			one.seen = now
 		} else {
 			delete(s.listed, name)
@@ -243,9 +245,9 @@ func (s *Services) retire(r *registry.Replica, now int64, troubled map[serviceNa
 // live service has a place.
 func (s *Services) makePlaces(r *registry.Replica, now int64) {
 	var left []*series
-	missing := r.CountLiveServices() - s.limit
+	missing := r.Leases().CountLiveServices() - s.limit
 	for name, one := range s.listed {
-		if _, all := r.Instances(name.ns, name.service); all == 0 {
+		if _, all := r.Leases().Instances(name.ns, name.service); all == 0 {
 			missing++
 			if !one.died && now-one.seen > keepLeftService.Milliseconds() {
 				left = append(left, one)
@@ -307,7 +309,7 @@ func (s *Services) read() (rows []serviceRow, unlisted int) {
 		for _, one := range s.listed {
 			rows = append(rows, serviceRow{series: *one})
 		}
-		unlisted, full = r.CountLiveServices(), len(s.listed) >= s.limit
+		unlisted, full = r.Leases().CountLiveServices(), len(s.listed) >= s.limit
 	})
 	for part := range slices.Chunk(rows, lookupsPerLock) {
 		s.view(func(r *registry.Replica, _ time.Duration) {

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // testNode applies entries to a replica and reports them, as a node does.
@@ -48,7 +49,7 @@ func (n *testNode) incidents() *ledger.Snapshot {
 }
 
 func (n *testNode) grant(id, service string) (epoch uint64) {
-	return n.Apply(&registry.Grant{NS: "ns", ID: id, TTL: 10_000, Spec: registry.Spec{Service: service}}).Results[0].Lease.Epoch
+	return n.Apply(&registry.Grant{NS: "ns", ID: id, TTL: 10_000, Spec: lease.Spec{Service: service}}).Results[0].Lease.Epoch
 }
 
 func (n *testNode) expire(epoch uint64) {
@@ -158,7 +159,7 @@ func TestALeaseThatChangesItsServiceOrDrainsIsNotAlive(t *testing.T) {
 	n.grant("1", "old")
 	epoch := n.grant("1", "new")
 	n.grant("2", "new")
-	n.Apply(&registry.Patch{NS: "ns", ID: "1", Epoch: epoch, State: new(registry.Draining)})
+	n.Apply(&registry.Patch{NS: "ns", ID: "1", Epoch: epoch, State: new(lease.Draining)})
 	want(t, n.services, "service_alive ns", "new 1", "old 0")
 	want(t, n.services, "service_expired_total ns", "new 0", "old 0")
 }
@@ -260,7 +261,7 @@ func BenchmarkServices(b *testing.B) {
 		}
 	})
 	b.Run("observe-of-that", func(b *testing.B) {
-		lease := &registry.Lease{NS: "ns"}
+		lease := &lease.Lease{NS: "ns"}
 		for i := 0; b.Loop(); i++ {
 			lease.Spec.Service = names[i%count]
 			n.services.Observe([]registry.Event{{Type: registry.EventRegistered, Lease: lease}}, true)

@@ -5,10 +5,10 @@ import "github.com/rollcall/rollcall/registry/record"
 // Topic is a part of the replicated state with a package of its own, such as mail. Package registry
 // applies the topic's commands by its other methods, and does everything else through these.
 type Topic interface {
-	// EndEntry does the work that follows the commands of an entry, such as expiry. The work must be
+	// DropRestedHolds does the work that follows the commands of an entry, such as expiry. The work must be
 	// bounded. before is the cluster time before the entry.
 	EndEntry(before uint64)
-	// Overdue reports whether EndEntry has work at a cluster time, so that an idle leader should
+	// Overdue reports whether DropRestedHolds has work at a cluster time, so that an idle leader should
 	// propose an entry.
 	Overdue(now uint64) bool
 

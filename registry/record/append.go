@@ -31,3 +31,10 @@ func Bit(set bool, bit byte) byte {
 	}
 	return 0
 }
+
+func StringsSize(list []string) (n int) {
+	for _, s := range list {
+		n += len(s) + 2
+	}
+	return n
+}

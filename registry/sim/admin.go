@@ -114,7 +114,7 @@ func (a *admin) setQuotas(n *node) {
 	r := &a.random
 	var q registry.Quotas
 	if r.p(0.6) {
-		q.Leases = uint32(max(1, n.replica.Len()-2+r.n(6)))
+		q.Leases = uint32(max(1, n.replica.Leases().Len()-2+r.n(6)))
 	}
 	if r.p(0.6) && !a.w.app.delivers {
 		q.MailBytes = uint64(1 + r.n(8*messageOverhead))
@@ -135,7 +135,7 @@ func (a *admin) transact(n *node) {
 		if a.w.clientIndex(id) != first+i {
 			continue // a rival's id, which may be in the transaction already
 		}
-		l, alive := n.replica.Lease(ns, id)
+		l, alive := n.replica.Leases().Get(ns, id)
 		txn.If = append(txn.If, registry.Condition{NS: ns, ID: id, Revision: l.Revision})
 		switch {
 		case !alive || r.p(0.2):

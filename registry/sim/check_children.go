@@ -7,16 +7,17 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // parentOf returns the parent of a lease, which may have ended, or nil.
-func (g *oracle) parentOf(l *lease) *lease { return g.leaseOf(l.spec.Parent.Epoch) }
+func (g *oracle) parentOf(l *leaseModel) *leaseModel { return g.leaseOf(l.spec.Parent.Epoch) }
 
 // follows reports whether a lease is a child without a TTL of its own.
-func (l *lease) follows() bool { return l.spec.Parent.Epoch != 0 && !l.spec.Parent.OwnTTL }
+func (l *leaseModel) follows() bool { return l.spec.Parent.Epoch != 0 && !l.spec.Parent.OwnTTL }
 
 // inherit returns the spec and the TTL of the lease that a grant makes.
-func (g *oracle) inherit(c *registry.Grant) (registry.Spec, time.Duration) {
+func (g *oracle) inherit(c *registry.Grant) (lease.Spec, time.Duration) {
 	spec, ttl := c.Spec, time.Duration(c.TTL)*time.Millisecond
 	if parent := g.leaseOf(spec.Parent.Epoch); parent != nil {
 		if spec.Owner == "" {
@@ -52,14 +53,14 @@ func (g *oracle) judgeTies(c *registry.Grant) core.Code {
 	if old := g.holderOf(c.ID); c.OwnerLimit == 0 || spec.Owner == "" || old != nil && old.spec.Owner == spec.Owner {
 		return core.OK
 	}
-	if len(g.selectLive(func(l *lease) bool { return l.spec.Owner == spec.Owner })) >= int(c.OwnerLimit) {
+	if len(g.selectLive(func(l *leaseModel) bool { return l.spec.Owner == spec.Owner })) >= int(c.OwnerLimit) {
 		return core.OverOwnerLimit
 	}
 	return core.OK
 }
 
 // selectLive returns the epochs of the live leases that match, in rising order.
-func (g *oracle) selectLive(match func(*lease) bool) (epochs []uint64) {
+func (g *oracle) selectLive(match func(*leaseModel) bool) (epochs []uint64) {
 	for _, i := range &g.holders {
 		if i != 0 && match(&g.leases[i-1]) {
 			epochs = append(epochs, g.leases[i-1].epoch)
@@ -79,7 +80,7 @@ func (g *oracle) checkBatch(e *entry, c *registry.GrantBatch, res *registry.Resu
 		return
 	}
 	for i, outcome := range res.Beats {
-		one, made := registry.Result{Code: outcome.Code, Lease: &registry.Lease{Epoch: outcome.Current}}, 0
+		one, made := registry.Result{Code: outcome.Code, Lease: &lease.Lease{Epoch: outcome.Current}}, 0
 		if outcome.Code == core.OK && len(events) > 0 {
 			one.Created, made = events[0].Type == registry.EventRegistered, 1
 		}
@@ -97,14 +98,14 @@ func (g *oracle) checkLeaveIdle(c *registry.LeaveIdle, events []registry.Event) 
 		g.w.fail("promise 3: a close at seq %d made %d events for epoch %d, which has seq %d and %+v", c.Seq, len(events), l.epoch, l.seq, l.spec.OnClose)
 	case leaves:
 		g.w.report.Closed++
-		g.endLease(&events[0], l, registry.CauseLeft)
+		g.endLease(&events[0], l, lease.CauseLeft)
 	case l.live && l.spec.OnClose.Leaves:
 		g.w.report.Reloaded++
 	}
 }
 
 // checkMerge checks that a merge changed the keys that it names and no others.
-func (g *oracle) checkMerge(l *lease, merge *registry.MetaMerge, events []registry.Event) {
+func (g *oracle) checkMerge(l *leaseModel, merge *lease.MetaMerge, events []registry.Event) {
 	before, want := metaMap(l.spec.Meta), metaMap(slices.Concat(l.spec.Meta, merge.Set))
 	for _, key := range merge.Remove {
 		delete(want, key)
@@ -120,7 +121,7 @@ func (g *oracle) checkMerge(l *lease, merge *registry.MetaMerge, events []regist
 
 // overridesSibling reports whether another lease of the same person and room has a different value
 // for one of the keys. The latest write wins there, so even a repeated value can cause an event.
-func (g *oracle) overridesSibling(l *lease, written []registry.Pair) bool {
+func (g *oracle) overridesSibling(l *leaseModel, written []lease.Pair) bool {
 	for i := range g.leases {
 		other := &g.leases[i]
 		if !l.spec.Parent.SameOwner || !other.live || other.spec.Owner != l.spec.Owner || other.spec.Service != l.spec.Service {
@@ -135,7 +136,7 @@ func (g *oracle) overridesSibling(l *lease, written []registry.Pair) bool {
 	return false
 }
 
-func metaMap(pairs []registry.Pair) map[string]string {
+func metaMap(pairs []lease.Pair) map[string]string {
 	m := make(map[string]string)
 	for _, p := range pairs {
 		m[p.Key] = p.Value
@@ -154,7 +155,7 @@ func (g *oracle) checkHold(c *registry.Hold, events []registry.Event) {
 }
 
 // lags reports whether a live lease has yet to end with its parent, or to be held or released with it.
-func (g *oracle) lags(l *lease) bool {
+func (g *oracle) lags(l *leaseModel) bool {
 	parent := g.parentOf(l)
 	return parent != nil && (!parent.live || parent.held != l.held)
 }
@@ -194,8 +195,8 @@ func (g *oracle) followChild(ev *registry.Event) {
 	switch {
 	case !parent.live:
 		cause := parent.cause
-		if cause == registry.CauseReplaced {
-			cause = registry.CauseLeft
+		if cause == lease.CauseReplaced {
+			cause = lease.CauseLeft
 		}
 		want, l.withParent, l.failure = endEvents[cause], true, parent.failure
 		g.w.report.Orphans++
@@ -209,31 +210,31 @@ func (g *oracle) followChild(ev *registry.Event) {
 	}
 }
 
-var endEvents = map[registry.Cause]registry.EventType{
-	registry.CauseLeft: registry.EventLeft, registry.CauseExpired: registry.EventExpired, registry.CauseEvicted: registry.EventEvicted,
+var endEvents = map[lease.Cause]registry.EventType{
+	lease.CauseLeft: registry.EventLeft, lease.CauseExpired: registry.EventExpired, lease.CauseEvicted: registry.EventEvicted,
 }
 
 // mayBeHeld reports whether the protection covers a lease.
-func (g *oracle) mayBeHeld(l *lease) bool {
+func (g *oracle) mayBeHeld(l *leaseModel) bool {
 	return g.w.app.protected && l.spec.Service == deviceService
 }
 
 // parentIsSilent reports whether a lease is a child that waits for the fate of its parent, because
 // the parent is held or about to be, or the child is not released yet. It goes by what node n knows.
-func (g *oracle) parentIsSilent(n *node, l *lease) bool {
+func (g *oracle) parentIsSilent(n *node, l *leaseModel) bool {
 	parent := g.parentOf(l)
 	if parent == nil || !g.mayBeHeld(parent) {
 		return false
 	}
-	known, _ := n.replica.Lease(ns, parent.id)
-	child, _ := n.replica.Lease(ns, l.id)
-	held := known.State == registry.Held || child.Epoch == l.epoch && child.State == registry.Held
+	known, _ := n.replica.Leases().Get(ns, parent.id)
+	child, _ := n.replica.Leases().Get(ns, l.id)
+	held := known.State == lease.Held || child.Epoch == l.epoch && child.State == lease.Held
 	return known.Epoch == parent.epoch && (held || n.replica.Remaining(known.Slot, n.monotonic()) <= 0)
 }
 
 // checkOrphan checks that a child without a TTL does not outlive its parent for long while s serves
 // without a fault.
-func (g *oracle) checkOrphan(s *node, l *lease) {
+func (g *oracle) checkOrphan(s *node, l *leaseModel) {
 	parent := g.parentOf(l)
 	steps := time.Duration(ids / g.w.app.step)
 	if since := max(parent.ended, g.disturbed, s.serving.at); !parent.live && g.w.now > since+recoveryTime+steps*mailEvery {

@@ -47,20 +47,20 @@ func leastCounted(from, to moment) time.Duration {
 	return to.at - from.at - (to.mostUncounted - from.mostUncounted) - tickSlack
 }
 
-func (l *lease) isDevice() bool { return l.spec.IsDevice() && !l.follows() && l.limit == 0 }
+func (l *leaseModel) isDevice() bool { return l.spec.IsDevice() && !l.follows() && l.limit == 0 }
 
 // isAwaited reports whether a leader has certainly not heard from a device since the interruption.
-func (n *node) isAwaited(l *lease) bool {
+func (n *node) isAwaited(l *leaseModel) bool {
 	return l.isDevice() && l.applied[n.id].at < n.returns.interrupted.at
 }
 
 // mayBeAwaited also allows for a renewal after the interruption that has the same time on the lease clock.
-func (n *node) mayBeAwaited(l *lease) bool {
+func (n *node) mayBeAwaited(l *leaseModel) bool {
 	return n.isAwaited(l) || l.isDevice() && leastCounted(n.returns.interrupted, l.applied[n.id]) <= 0
 }
 
 // noteReturn is called when a node applies a renewal, before the oracle records it.
-func (g *oracle) noteReturn(n *node, l *lease) {
+func (g *oracle) noteReturn(n *node, l *leaseModel) {
 	if n.served == 0 || n.served != n.leadTerm || !n.mayBeAwaited(l) {
 		return
 	}
@@ -87,7 +87,7 @@ func (g *oracle) noteReturn(n *node, l *lease) {
 }
 
 // mustWaitForCrowd reports whether a leader must not expire a lease now, because a crowd is returning.
-func (g *oracle) mustWaitForCrowd(n *node, l *lease) bool {
+func (g *oracle) mustWaitForCrowd(n *node, l *leaseModel) bool {
 	certain := &n.returns.certain
 	neverWaits := l.spec.Address != "" || g.mayBeHeld(l)
 	if certain.wait == 0 || !n.isAwaited(l) || neverWaits {
@@ -97,6 +97,6 @@ func (g *oracle) mustWaitForCrowd(n *node, l *lease) bool {
 }
 
 // mayWaitForCrowd reports whether a lease may outlive its usual bounds because of a crowd.
-func (g *oracle) mayWaitForCrowd(n *node, l *lease) bool {
+func (g *oracle) mayWaitForCrowd(n *node, l *leaseModel) bool {
 	return n.returns.possible.wait > 0 && n.mayBeAwaited(l) && l.spec.Address == ""
 }

@@ -65,7 +65,7 @@ func (o *deliveryOracle) checkDeliver(c *registry.Deliver, res *registry.Result)
 
 func (o *deliveryOracle) add(c *registry.Deliver) *delivery {
 	g := &o.w.oracle
-	receivers := g.selectLive(func(l *lease) bool { return o.receives(l, c) })
+	receivers := g.selectLive(func(l *leaseModel) bool { return o.receives(l, c) })
 	d := &delivery{Deliver: c, number: len(o.sent), until: o.w.mail.oracle.cluster + c.TTL, recipients: len(receivers)}
 	if o.sent[c.Message] = d; c.Owner != "" {
 		o.waiting = append(o.waiting, d)
@@ -80,7 +80,7 @@ func (o *deliveryOracle) add(c *registry.Deliver) *delivery {
 }
 
 // receives reports whether a live lease gets a copy: for its owner, for itself, or for a membership.
-func (o *deliveryOracle) receives(l *lease, c *registry.Deliver) bool {
+func (o *deliveryOracle) receives(l *leaseModel, c *registry.Deliver) bool {
 	g := &o.w.oracle
 	if c.Owner != "" {
 		return g.deviceOwner(l) == c.Owner
@@ -121,7 +121,7 @@ func (o *deliveryOracle) followEvent(ev *registry.Event) {
 	g := &o.w.oracle
 	l := g.leaseOf(ev.Epoch)
 	inbox := &o.inboxes[l.client]
-	if c := ev.Certificate; c != nil && (ev.Lease == nil || g.leaseOf(c.Epoch).spec.Owner != l.spec.Owner) {
+	if c := ev.EndRecord; c != nil && (ev.Lease == nil || g.leaseOf(c.Epoch).spec.Owner != l.spec.Owner) {
 		*inbox = nil
 	}
 	if ev.Type != registry.EventRegistered && ev.Type != registry.EventReplaced {

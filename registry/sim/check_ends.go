@@ -1,6 +1,6 @@
 package sim
 
-import "github.com/rollcall/rollcall/registry"
+import "github.com/rollcall/rollcall/registry/lease"
 
 // EndShareRules is the rules level from which visits give way before deaths.
 const endShareRules = 4
@@ -17,7 +17,7 @@ func (g *oracle) checkEnds(n *node) {
 	if g.w.options.EndRecords == 0 {
 		return
 	}
-	var lost *lease
+	var lost *leaseModel
 	kept, visits := 0, 0
 	last := make(map[string]uint64) // by id, the epoch that ended last
 	for i := range g.leases {
@@ -30,7 +30,7 @@ func (g *oracle) checkEnds(n *node) {
 		if l.live || l.forgotten || l.spec.IsChild() {
 			continue
 		}
-		if _, has := n.replica.CertificateOf(l.epoch); has {
+		if _, has := n.replica.EndRecordOf(l.epoch); has {
 			if kept++; l.spec.Owner != "" || l.limit > 0 {
 				visits++
 			}
@@ -38,7 +38,7 @@ func (g *oracle) checkEnds(n *node) {
 		}
 		l.forgotten = true
 		g.w.report.DroppedEnds++
-		died := l.cause == registry.CauseExpired || l.cause == registry.CauseEvicted
+		died := l.cause == lease.CauseExpired || l.cause == lease.CauseEvicted
 		if died && l.spec.IsInstance() && l.limit == 0 && last[l.id] == l.epoch {
 			lost = l
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // followEntry checks the effects of an entry's commands and applies them to the
@@ -68,11 +69,11 @@ func (g *oracle) followEvents(events []registry.Event) {
 	for i := 0; i < len(events) && g.w.failure == nil; i++ {
 		ev := &events[i]
 		l := g.leaseOf(ev.Epoch)
-		if l == nil || ev.Certificate != nil && g.leaseOf(ev.Certificate.Epoch).live {
+		if l == nil || ev.EndRecord != nil && g.leaseOf(ev.EndRecord.Epoch).live {
 			g.w.fail("promise 3: no command explains the event %+v", *ev)
 			return
 		}
-		l.revision, l.held = ev.Revision, ev.Lease != nil && ev.Lease.State == registry.Held
+		l.revision, l.held = ev.Revision, ev.Lease != nil && ev.Lease.State == lease.Held
 		g.owners.followEvent(ev)
 		g.deliveries.followEvent(ev)
 	}
@@ -230,14 +231,14 @@ func (g *oracle) followGrant(e *entry, c *registry.Grant, ev *registry.Event) {
 		if parent := g.parentOf(old); parent != nil && !parent.live {
 			g.w.report.Adopted++
 		}
-		g.endLease(ev, old, registry.CauseReplaced)
+		g.endLease(ev, old, lease.CauseReplaced)
 	}
 	client, epoch := g.w.clientIndex(c.ID), ev.Epoch
 	spec, ttl := g.inherit(c)
 	g.live++
 	g.w.report.Grants++
 	g.epoch = epoch
-	g.leases = append(g.leases, lease{
+	g.leases = append(g.leases, leaseModel{
 		client: client, id: c.ID, epoch: epoch, spec: spec, ttl: ttl, live: true, heard: g.wall, granted: g.wall,
 		proposed: e.proposed, committed: e.committed,
 	})
@@ -276,7 +277,7 @@ func (g *oracle) checkLeave(n *node, c *registry.Leave, res *registry.Result, ev
 	}
 	g.w.report.Leaves++
 	l.failure = c.Reason
-	g.endLease(&events[0], l, registry.CauseLeft)
+	g.endLease(&events[0], l, lease.CauseLeft)
 	g.checkCertificateKept(n, l.epoch)
 }
 
@@ -286,18 +287,18 @@ func (g *oracle) checkEvict(c *registry.Evict, events []registry.Event) {
 	if (holder != 0) != (len(events) == 1) {
 		g.w.fail("promise 5: the eviction of %s ended %d leases", c.ID, len(events))
 	} else if holder != 0 {
-		g.endLease(&events[0], &g.leases[holder-1], registry.CauseEvicted)
+		g.endLease(&events[0], &g.leases[holder-1], lease.CauseEvicted)
 	}
 }
 
 // endLease checks the certificate of an ended lease and ends the oracle's copy.
-func (g *oracle) endLease(ev *registry.Event, l *lease, cause registry.Cause) {
+func (g *oracle) endLease(ev *registry.Event, l *leaseModel, cause lease.Cause) {
 	l.live, l.cause, l.ended = false, cause, g.w.now
 	g.holders[l.client] = 0
 	if g.live--; l.limit > 0 {
 		g.maybeBlocked++
 	}
-	switch c := ev.Certificate; {
+	switch c := ev.EndRecord; {
 	case c == nil:
 		g.w.fail("certificate: epoch %d ended without a certificate", l.epoch)
 	case c.Epoch != l.epoch || c.Cause != cause || c.LastSeq != l.seq || c.Missed != l.seq-l.renewals ||
@@ -309,7 +310,7 @@ func (g *oracle) endLease(ev *registry.Event, l *lease, cause registry.Cause) {
 
 // checkCertificateKept checks that the replica can find the certificate of an epoch.
 func (g *oracle) checkCertificateKept(n *node, epoch uint64) {
-	if _, ok := n.replica.CertificateOf(epoch); !ok && !g.mayForget(epoch) {
+	if _, ok := n.replica.EndRecordOf(epoch); !ok && !g.mayForget(epoch) {
 		g.w.fail("certificate: the replica has lost the certificate of epoch %d", epoch)
 	}
 }

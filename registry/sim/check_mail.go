@@ -387,7 +387,7 @@ func (g *mailOracle) checkMailbox(n *node, id string, b *mailbox) {
 }
 
 // checkPendingCount checks the number of pending messages in the answer to a holder.
-func (g *mailOracle) checkPendingCount(l *lease, told int) {
+func (g *mailOracle) checkPendingCount(l *leaseModel, told int) {
 	if g.w.app.delivers {
 		return
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // ownerOracle knows who is online, and when the others were last seen.
@@ -14,8 +15,8 @@ type ownerOracle struct {
 	lastSeen map[string]int64 // by owner
 }
 
-// deviceOwner returns the owner whom a lease keeps online, or "".
-func (g *oracle) deviceOwner(l *lease) string {
+// DeviceOwner returns the owner whom a lease keeps online, or "".
+func (g *oracle) deviceOwner(l *leaseModel) string {
 	if parent := g.parentOf(l); parent != nil && parent.spec.Owner == l.spec.Owner {
 		return ""
 	}
@@ -41,8 +42,8 @@ func (o *ownerOracle) followEvent(ev *registry.Event) {
 	first := came != "" && !o.isOnline(came)
 	*device = came
 	last, seen := gone != "" && !o.isOnline(gone), int64(0)
-	if gone != "" && ev.Certificate != nil {
-		if wall := o.noteSeen(g.leaseOf(ev.Certificate.Epoch)); last {
+	if gone != "" && ev.EndRecord != nil {
+		if wall := o.noteSeen(g.leaseOf(ev.EndRecord.Epoch)); last {
 			o.w.report.Offline++
 			seen = wall
 		}
@@ -54,10 +55,10 @@ func (o *ownerOracle) followEvent(ev *registry.Event) {
 }
 
 // noteSeen returns when the owner of a device that has ended was last heard from.
-func (o *ownerOracle) noteSeen(l *lease) int64 {
+func (o *ownerOracle) noteSeen(l *leaseModel) int64 {
 	g := &o.w.oracle
 	heard := g.wall
-	if l.cause == registry.CauseExpired {
+	if l.cause == lease.CauseExpired {
 		if heard = l.heard; l.follows() {
 			heard = max(heard, g.parentOf(l).heard)
 		}
@@ -99,25 +100,25 @@ func (o *ownerOracle) checkReads(n *node) {
 		if got := n.replica.Presence(ns, owner); got != want {
 			o.w.fail("owners: %s says that %s is %+v, want %+v", n.name, owner, got, want)
 		}
-		o.checkList(n, "devices of "+owner, n.replica.Devices(ns, owner), func(l *lease) bool { return g.deviceOwner(l) == owner })
+		o.checkList(n, "devices of "+owner, n.replica.Devices(ns, owner), func(l *leaseModel) bool { return g.deviceOwner(l) == owner })
 		page := n.replica.List(registry.Query{NS: ns, Owner: owner, Limit: ids})
-		o.checkList(n, "leases of "+owner, page.Leases, func(l *lease) bool { return l.spec.Owner == owner })
+		o.checkList(n, "leases of "+owner, page.Leases, func(l *leaseModel) bool { return l.spec.Owner == owner })
 	}
 	o.checkCount(n, "", registry.Count{Leases: g.live, Owners: online})
 	for _, room := range rooms {
-		members, people := g.selectLive(func(l *lease) bool { return l.spec.Service == room }), map[string]bool{}
+		members, people := g.selectLive(func(l *leaseModel) bool { return l.spec.Service == room }), map[string]bool{}
 		for _, epoch := range members {
 			people[g.leaseOf(epoch).spec.Owner] = true
 		}
 		delete(people, "")
 		o.checkCount(n, room, registry.Count{Leases: len(members), Owners: len(people)})
 	}
-	for _, epoch := range g.selectLive(func(l *lease) bool { return l.client < devices }) {
-		o.checkList(n, "children", slices.Collect(n.replica.Children(epoch)), func(l *lease) bool { return l.spec.Parent.Epoch == epoch })
+	for _, epoch := range g.selectLive(func(l *leaseModel) bool { return l.client < devices }) {
+		o.checkList(n, "children", slices.Collect(n.replica.Leases().Children(epoch)), func(l *leaseModel) bool { return l.spec.Parent.Epoch == epoch })
 	}
 }
 
-func (o *ownerOracle) checkList(n *node, name string, list []registry.Lease, match func(*lease) bool) {
+func (o *ownerOracle) checkList(n *node, name string, list []lease.Lease, match func(*leaseModel) bool) {
 	var got []uint64
 	for i := range list {
 		got = append(got, list[i].Epoch)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // messageOverhead is what a message counts against the quota in addition to its body.
@@ -242,14 +243,14 @@ func (g *oracle) followStep(e *entry, step registry.Command, ev *registry.Event)
 	ok := false
 	switch c := step.(type) {
 	case *registry.Grant:
-		if ok = ev.ID == c.ID && ev.Lease != nil && (ev.Lease.State == registry.Draining) == c.Draining; ok {
+		if ok = ev.ID == c.ID && ev.Lease != nil && (ev.Lease.State == lease.Draining) == c.Draining; ok {
 			g.followGrant(e, c, ev)
 		}
 	case *registry.Patch:
 		ok = ev.Epoch == c.Epoch && ev.Lease != nil && slices.Equal(ev.Lease.Spec.Tags, *c.Tags)
 	case *registry.Leave:
 		if ok = ev.Epoch == c.Epoch; ok {
-			g.endLease(ev, g.leaseOf(c.Epoch), registry.CauseLeft)
+			g.endLease(ev, g.leaseOf(c.Epoch), lease.CauseLeft)
 		}
 	}
 	if !ok {

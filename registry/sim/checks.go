@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // ns is the namespace of all leases and mailboxes.
@@ -19,7 +20,7 @@ type oracle struct {
 	log       []*entry // committed entries, in order
 	digests   []uint64 // digest of the state after each entry, from the first replica that applied it
 	revisions []uint64
-	leases    []lease
+	leases    []leaseModel
 	byEpoch   map[uint64]int32  // by epoch: 1 + index in leases
 	holders   [ids]int          // by index of the client whose id it is: 1 + index in leases
 	keys      map[string]uint64 // epoch that was granted for each idempotency key
@@ -44,8 +45,8 @@ type oracle struct {
 	deliveries   deliveryOracle
 }
 
-// lease is one epoch of a lease.
-type lease struct {
+// leaseModel is one epoch of a lease.
+type leaseModel struct {
 	client    int
 	id        string
 	revision  uint64 // of its last event
@@ -65,14 +66,14 @@ type lease struct {
 	limit     uint32                               // of a contender; 0 for any other lease
 	blocked   time.Duration                        // when its slot was blocked
 
-	spec       registry.Spec // with what it inherits; without tags
+	spec       lease.Spec // with what it inherits; without tags
 	held       bool
 	failure    string        // the reason, if it or its parent left as failed
 	heard      int64         // wall time of the grant or the last renewal
 	granted    int64         // wall time of the grant
 	slowest    time.Duration // the longest that its mean interval of renewals has been
 	ended      time.Duration
-	cause      registry.Cause
+	cause      lease.Cause
 	withParent bool // it ended because its parent did
 	forgotten  bool // checkEnds has seen that its end record is gone
 }
@@ -97,7 +98,7 @@ func (g *oracle) reset(w *World) {
 }
 
 // leaseOf returns the lease of an epoch, or nil.
-func (g *oracle) leaseOf(epoch uint64) *lease {
+func (g *oracle) leaseOf(epoch uint64) *leaseModel {
 	if i := g.byEpoch[epoch]; i != 0 {
 		return &g.leases[i-1]
 	}
@@ -105,7 +106,7 @@ func (g *oracle) leaseOf(epoch uint64) *lease {
 }
 
 // holderOf returns the live lease of an id, or nil.
-func (g *oracle) holderOf(id string) *lease {
+func (g *oracle) holderOf(id string) *leaseModel {
 	if i := g.holders[g.w.clientIndex(id)]; i != 0 {
 		return &g.leases[i-1]
 	}
@@ -327,7 +328,7 @@ func (g *oracle) logf(format string, args ...any) { g.w.logf(format, args...) }
 // checkExpire checks the leases that a committed Expire ended.
 func (g *oracle) checkExpire(n *node, e *entry, x *registry.Expire, events []registry.Event) {
 	for i := range events {
-		c := events[i].Certificate
+		c := events[i].EndRecord
 		if c == nil {
 			g.w.fail("certificate: a lease was buried without a certificate")
 			return
@@ -341,7 +342,7 @@ func (g *oracle) checkExpire(n *node, e *entry, x *registry.Expire, events []reg
 		g.checkBurial(e, l, c)
 		g.checkLateness(l)
 		g.checkSteadyClient(l)
-		g.endLease(&events[i], l, registry.CauseExpired)
+		g.endLease(&events[i], l, lease.CauseExpired)
 		g.checkCertificateKept(n, l.epoch)
 	}
 	for _, b := range x.Burials {
@@ -356,7 +357,7 @@ func buriedBy(events []registry.Event, epoch uint64) bool {
 }
 
 // checkBurial checks which node ended a lease, when, and what the certificate says.
-func (g *oracle) checkBurial(e *entry, l *lease, c *registry.Certificate) {
+func (g *oracle) checkBurial(e *entry, l *leaseModel, c *lease.EndRecord) {
 	silent := e.decided - l.committed
 	age := time.Duration(c.LastRenewalAgeMS) * time.Millisecond
 	wrong := time.Duration(g.latest-g.earliest) * time.Millisecond // error of an age that is computed from two wall clocks
@@ -365,8 +366,8 @@ func (g *oracle) checkBurial(e *entry, l *lease, c *registry.Certificate) {
 		g.w.fail("rule 3: epoch %d is buried in term %d by a node that does not serve in it", l.epoch, e.term)
 	case silent < onFastestClock(l.ttl):
 		g.w.fail("promise 3: epoch %d, TTL %v, is buried %v after its last renewal", l.epoch, l.ttl, silent)
-	case c.Judge != g.w.nodes[e.by].name || c.Term != e.term:
-		g.w.fail("certificate: judge %s, term %d, want %s, %d", c.Judge, c.Term, g.w.nodes[e.by].name, e.term)
+	case c.Leader != g.w.nodes[e.by].name || c.Term != e.term:
+		g.w.fail("certificate: judge %s, term %d, want %s, %d", c.Leader, c.Term, g.w.nodes[e.by].name, e.term)
 	case age < l.ttl || age > onSlowestClock(e.decided-l.proposed)+wrong:
 		g.w.fail("certificate: epoch %d was silent for %v, the certificate says %v (TTL %v)", l.epoch, silent, age, l.ttl)
 	case age-l.ttl != time.Duration(c.OverdueMS)*time.Millisecond:
@@ -408,7 +409,7 @@ func (g *oracle) soleServer() *node {
 
 // latestEnd returns the time by which a silent lease must have ended if s serves
 // without a fault (promise 4).
-func (g *oracle) latestEnd(s *node, l *lease) time.Duration {
+func (g *oracle) latestEnd(s *node, l *leaseModel) time.Duration {
 	// listened returns the latest time at which s has listened for d since then.
 	listened := func(since moment, d time.Duration) time.Duration {
 		return since.at + onSlowestClock(d) + s.mostUncounted - since.mostUncounted
@@ -435,13 +436,13 @@ func (g *oracle) latestEnd(s *node, l *lease) time.Duration {
 }
 
 // checkLateness checks that a lease did not end too late.
-func (g *oracle) checkLateness(l *lease) {
+func (g *oracle) checkLateness(l *leaseModel) {
 	if s := g.soleServer(); s != nil && g.w.now > g.disturbed {
 		g.checkLatestEnd(s, l)
 	}
 }
 
-func (g *oracle) checkLatestEnd(s *node, l *lease) {
+func (g *oracle) checkLatestEnd(s *node, l *leaseModel) {
 	if l.follows() {
 		g.checkOrphan(s, l)
 		return
@@ -469,7 +470,7 @@ func (g *oracle) checkLivingLeases(n *node) {
 
 // checkSteadyClient checks that no lease ends that a client renews steadily while there
 // are no faults.
-func (g *oracle) checkSteadyClient(l *lease) {
+func (g *oracle) checkSteadyClient(l *leaseModel) {
 	if l.client >= leases {
 		return
 	}

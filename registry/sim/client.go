@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // behaviour is how a client behaves.
@@ -99,7 +100,7 @@ func (w *World) clientIndex(id string) int {
 }
 
 // renewsSteadily says whether the client has renewed that lease without a break.
-func (c *client) renewsSteadily(l *lease) bool {
+func (c *client) renewsSteadily(l *leaseModel) bool {
 	renews := c.behaviour == steady || c.behaviour == patching
 	holds := c.epoch == l.epoch && !c.away
 	since := max(c.since, c.admitted)
@@ -208,7 +209,7 @@ func (c *client) register() {
 	}
 	g := &registry.Grant{
 		NS: ns, ID: c.id, TTL: uint32(c.ttl / time.Millisecond), Key: c.key, IfAbsent: c.behaviour == locking,
-		Spec: registry.Spec{Service: "web"},
+		Spec: lease.Spec{Service: "web"},
 	}
 	if c.careless {
 		g.Key = ""

@@ -90,7 +90,7 @@ func (n *node) takeRequest(r uint32) {
 // isUnknownEpoch says whether a request is a heartbeat with an epoch that this replica
 // does not know.
 func (n *node) isUnknownEpoch(req *request) bool {
-	_, _, ok := n.replica.Holder(req.epoch)
+	_, _, ok := n.replica.Leases().Holder(req.epoch)
 	return req.command == nil && !ok
 }
 
@@ -230,7 +230,7 @@ func (n *node) proposeBatch() {
 // and the seq are stored.
 func (n *node) packBeat(e *entry, r uint32) {
 	req := &n.w.requests[r]
-	if _, id, ok := n.replica.Holder(req.epoch); ok && id == n.w.clients[req.about].id {
+	if _, id, ok := n.replica.Leases().Holder(req.epoch); ok && id == n.w.clients[req.about].id {
 		e.beats = append(e.beats, r)
 		e.renew.Beats = e.renew.Beats.Append(req.epoch, req.seq)
 		return

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // crowdSize is how many of the first clients belong to the crowd. The others are instances and contenders.
@@ -47,7 +48,7 @@ func (c *crowd) tie(member *client, g *registry.Grant) {
 		return
 	}
 
-	g.Spec = registry.Spec{Owner: "person-" + strconv.Itoa(max(1, member.index))}
+	g.Spec = lease.Spec{Owner: "person-" + strconv.Itoa(max(1, member.index))}
 	if member.index == crowdSize-1 {
 		g.Spec.Service, g.Spec.Address = "web", "10.0.0.1"
 	}

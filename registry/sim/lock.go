@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // In half of the seeds, the clients from firstContender on contend for lockNames.
@@ -151,14 +152,14 @@ func (g *oracle) followLocks(n *node) {
 // checkQueue checks that the holders of a lock are its live contenders with the lowest epochs,
 // and that the first waiter does not fit beside them.
 func (g *oracle) checkQueue(status *registry.LockStatus) {
-	var want []*lease
+	var want []*leaseModel
 	for _, holder := range g.holders {
 		if holder != 0 && g.leases[holder-1].limit > 0 && registry.LockName(g.leases[holder-1].id) == status.Name {
 			want = append(want, &g.leases[holder-1])
 		}
 	}
-	slices.SortFunc(want, func(a, b *lease) int { return cmp.Compare(a.epoch, b.epoch) })
-	if !slices.EqualFunc(slices.Concat(status.Holders, status.Waiters), want, func(a registry.Lease, b *lease) bool { return a.Epoch == b.epoch }) {
+	slices.SortFunc(want, func(a, b *leaseModel) int { return cmp.Compare(a.epoch, b.epoch) })
+	if !slices.EqualFunc(slices.Concat(status.Holders, status.Waiters), want, func(a lease.Lease, b *leaseModel) bool { return a.Epoch == b.epoch }) {
 		g.w.fail("promise 13: the queue of lock %s is not its %d contenders in the order of their epochs: %+v", status.Name, len(want), *status)
 		return
 	}
@@ -169,7 +170,7 @@ func (g *oracle) checkQueue(status *registry.LockStatus) {
 	for _, b := range status.Blocked {
 		slots = append(slots, g.leaseOf(b.Epoch))
 	}
-	if !slices.ContainsFunc(slots, func(l *lease) bool { return len(slots) > int(l.limit) }) {
+	if !slices.ContainsFunc(slots, func(l *leaseModel) bool { return len(slots) > int(l.limit) }) {
 		g.w.fail("promise 13: epoch %d waits for lock %s, which has a free slot", status.Waiters[0].Epoch, status.Name)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // In a seed with presence, the first clients are devices, and the next ones are their children
@@ -79,13 +80,13 @@ func (a *app) tie(c *client, g *registry.Grant) {
 	switch {
 	case !a.on:
 	case c.index < devices:
-		g.Spec = registry.Spec{Service: deviceService, OnClose: registry.OnClose{Leaves: c.behaviour == closing}}
+		g.Spec = lease.Spec{Service: deviceService, OnClose: lease.OnClose{Leaves: c.behaviour == closing}}
 		if c.index > 0 { // the first one is a gateway without an owner
 			g.Spec.Owner = owners[c.index%3]
 		}
 	case c.index < devices+childClients:
 		if parent := &a.w.clients[a.random.n(devices)]; parent.epoch != 0 {
-			g.Spec = registry.Spec{Service: rooms[0], Parent: registry.Parent{ID: parent.id, Epoch: parent.epoch}}
+			g.Spec = lease.Spec{Service: rooms[0], Parent: lease.Parent{ID: parent.id, Epoch: parent.epoch}}
 		}
 	}
 }
@@ -122,7 +123,7 @@ func (a *app) handleTimer() {
 	}
 	if r.p(0.6) {
 		a.registerChildren(n)
-	} else if l, alive := n.replica.Lease(ns, a.spareID()); alive {
+	} else if l, alive := n.replica.Leases().Get(ns, a.spareID()); alive {
 		a.changeChild(&l)
 	}
 }
@@ -137,7 +138,7 @@ func (a *app) registerChildren(n *node) {
 	if r.p(0.1) {
 		among = ids
 	}
-	parent, alive := n.replica.Lease(ns, a.w.idOf(r.n(among)))
+	parent, alive := n.replica.Leases().Get(ns, a.w.idOf(r.n(among)))
 	if !alive {
 		return
 	}
@@ -153,10 +154,10 @@ func (a *app) registerChildren(n *node) {
 }
 
 // drawChild draws a membership, a flag with a TTL, or a device behind a gateway.
-func (a *app) drawChild(parent *registry.Lease) registry.Grant {
+func (a *app) drawChild(parent *lease.Lease) registry.Grant {
 	r := &a.random
 	g := registry.Grant{NS: ns, ID: a.spareID(), IfAbsent: r.p(0.2)}
-	g.Spec = registry.Spec{Service: rooms[r.n(len(rooms))], Parent: registry.Parent{ID: parent.ID, Epoch: parent.Epoch}}
+	g.Spec = lease.Spec{Service: rooms[r.n(len(rooms))], Parent: lease.Parent{ID: parent.ID, Epoch: parent.Epoch}}
 	if r.p(0.25) {
 		g.TTL = uint32(drawTTL(r) / time.Millisecond)
 	}
@@ -173,7 +174,7 @@ func (a *app) drawChild(parent *registry.Lease) registry.Grant {
 	return g
 }
 
-func (a *app) changeChild(l *registry.Lease) {
+func (a *app) changeChild(l *lease.Lease) {
 	r := &a.random
 	leave := registry.Leave{NS: ns, ID: l.ID, Epoch: l.Epoch}
 	switch r.n(8) {
@@ -190,7 +191,7 @@ func (a *app) changeChild(l *registry.Lease) {
 		}
 	default:
 		key := r.n(3)
-		merge := &registry.MetaMerge{Set: []registry.Pair{{Key: strconv.Itoa(key), Value: strconv.Itoa(r.n(2))}}}
+		merge := &lease.MetaMerge{Set: []lease.Pair{{Key: strconv.Itoa(key), Value: strconv.Itoa(r.n(2))}}}
 		if r.p(0.3) {
 			merge.Remove = []string{strconv.Itoa((key + 1) % 3)}
 		}
@@ -205,7 +206,7 @@ func (a *app) noteCascade() {
 	if parent := g.holderOf(a.w.idOf(a.random.n(devices))); parent != nil && a.random.p(0.5) {
 		lagging := g.selectLive(g.lags)
 		if child := g.leaseOf(lagging[len(lagging)-1]); child.client >= leases {
-			spec := registry.Spec{Parent: registry.Parent{ID: parent.id, Epoch: parent.epoch}}
+			spec := lease.Spec{Parent: lease.Parent{ID: parent.id, Epoch: parent.epoch}}
 			a.submit(&registry.Grant{NS: ns, ID: child.id, Spec: spec})
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // watchers is the number of watchers.
@@ -172,7 +173,7 @@ func (s *eventHistory) addEvent(w *World, ev *registry.Event) {
 	s.holders = append(s.holders, after)
 }
 
-func epochOf(l *registry.Lease) uint64 {
+func epochOf(l *lease.Lease) uint64 {
 	if l == nil {
 		return 0
 	}
@@ -224,10 +225,10 @@ func sameEvent(a, b *registry.Event) bool {
 	return a.Revision == b.Revision && a.Type == b.Type && a.NS == b.NS && a.ID == b.ID && a.Service == b.Service &&
 		a.Epoch == b.Epoch && a.At == b.At && a.OwnerFirst == b.OwnerFirst && a.OwnerLast == b.OwnerLast && a.LastSeen == b.LastSeen &&
 		sameLease(a.Lease, b.Lease) && sameLease(a.Before, b.Before) &&
-		(a.Certificate == nil) == (b.Certificate == nil) && (a.Certificate == nil || *a.Certificate == *b.Certificate)
+		(a.EndRecord == nil) == (b.EndRecord == nil) && (a.EndRecord == nil || *a.EndRecord == *b.EndRecord)
 }
 
-func sameLease(a, b *registry.Lease) bool {
+func sameLease(a, b *lease.Lease) bool {
 	if a == nil || b == nil {
 		return a == b
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // busyHub is a hub with many idle subscriptions to one service. Each reads at once when it
@@ -15,12 +16,12 @@ type busyHub struct {
 	subscriptions []*Subscription
 	revision      uint64
 	encoded       int
-	lease         *registry.Lease
+	lease         *lease.Lease
 }
 
 func newLively(t testing.TB, subscribers int) *busyHub {
 	t.Helper()
-	l := &busyHub{lease: lease("web", "v2", "eu")}
+	l := &busyHub{lease: newLease("web", "v2", "eu")}
 	hub, err := New(Config{
 		Encode: func(e *registry.Event) []byte { l.encoded++; return encode(e) },
 		Log: func(uint64, int) ([]registry.Event, uint64, bool) {
@@ -120,7 +121,7 @@ func BenchmarkReadersOfTheirOwn(b *testing.B) {
 // BenchmarkElsewhere delivers an event that matches no subscription.
 func BenchmarkElsewhere(b *testing.B) {
 	subscribers(b, func(b *testing.B, l *busyHub) {
-		l.lease = lease("db")
+		l.lease = newLease("db")
 		for b.Loop() {
 			l.addEvent("db-1")
 		}
@@ -166,7 +167,7 @@ func BenchmarkUnconcerned(b *testing.B) {
 
 // BenchmarkMatch matches one event with a filter.
 func BenchmarkMatch(b *testing.B) {
-	e := registry.Event{NS: "default", ID: "web-1", Lease: lease("web", "v2", "eu")}
+	e := registry.Event{NS: "default", ID: "web-1", Lease: newLease("web", "v2", "eu")}
 	for name, f := range map[string]Filter{
 		"filter=service": {NS: "default", Service: "web"},
 		"filter=tags":    {NS: "default", Service: "web", Prefix: "web-", Tags: []string{"v2", "eu"}},

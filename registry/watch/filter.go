@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Filter selects the events of a subscription. An event matches if all conditions are true for
@@ -21,7 +22,7 @@ type Filter struct {
 	View     View
 	Statuses bool // ViewOwners also reports changes of status
 	// Personal hides the leases that are not personal, also within the events of one that is. It has
-	// no effect on ViewOwners. See registry.Lease.IsPersonal.
+	// no effect on ViewOwners. See lease.Lease.IsPersonal.
 	Personal bool
 
 	all bool // matches every event; the other fields are ignored
@@ -123,7 +124,7 @@ func (f *Filter) judge(e *registry.Event, kind conditionKind, listed func(name s
 	case f.ID != "" && e.ID != f.ID, !strings.HasPrefix(e.ID, f.Prefix), kind == ofID && !listed(e.ID):
 		return v
 	}
-	matches := func(l *registry.Lease) bool { return f.matchesLease(l) && (kind != ofOwner || listed(l.Spec.Owner)) }
+	matches := func(l *lease.Lease) bool { return f.matchesLease(l) && (kind != ofOwner || listed(l.Spec.Owner)) }
 	if matches(e.Lease) {
 		return verdict{matches: true}
 	}
@@ -133,7 +134,7 @@ func (f *Filter) judge(e *registry.Event, kind conditionKind, listed func(name s
 }
 
 // matchesLease checks the service, the tags and the kind of a lease, which may be nil.
-func (f *Filter) matchesLease(l *registry.Lease) bool {
+func (f *Filter) matchesLease(l *lease.Lease) bool {
 	if l == nil || f.Service != "" && l.Spec.Service != f.Service || f.hides(l) {
 		return false
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // source is a simple registry: a list of all events, and the number of those that are
@@ -43,7 +44,7 @@ func (s *source) now() uint64 {
 
 // addEvent adds an event with the next revision, from the lease before it and the lease
 // after it.
-func (s *source) addEvent(id string, before, after *registry.Lease) registry.Event {
+func (s *source) addEvent(id string, before, after *lease.Lease) registry.Event {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.revision++
@@ -59,8 +60,8 @@ func (s *source) addMailChange() {
 	s.revision++
 }
 
-func lease(service string, tags ...string) *registry.Lease {
-	return &registry.Lease{NS: "default", Spec: registry.Spec{Service: service, Tags: tags}}
+func newLease(service string, tags ...string) *lease.Lease {
+	return &lease.Lease{NS: "default", Spec: lease.Spec{Service: service, Tags: tags}}
 }
 
 func encode(e *registry.Event) []byte { return fmt.Appendf(nil, `{"revision":%d}`, e.Revision) }

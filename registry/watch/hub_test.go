@@ -15,7 +15,7 @@ import (
 func TestOnlyThoseAreWokenWhomItMayConcern(t *testing.T) {
 	s := new(source)
 	h := newTestHub(t, s, Config{})
-	publish(h, s.addEvent("web-0", nil, lease("web")))
+	publish(h, s.addEvent("web-0", nil, newLease("web")))
 	h.run()
 	all := map[string]*Subscription{
 		"all": subscribe(t, h, Filter{}, 0), "web": subscribe(t, h, Filter{Service: "web"}, 0), "db": subscribe(t, h, Filter{Service: "db"}, 0),
@@ -43,13 +43,13 @@ func TestOnlyThoseAreWokenWhomItMayConcern(t *testing.T) {
 	h.Publish(&registry.Outcome{Revision: 2})
 	h.run()
 	woken()
-	publish(h, s.addEvent("web-1", nil, lease("web")))
+	publish(h, s.addEvent("web-1", nil, newLease("web")))
 	h.run()
 	woken("all", "web", "web-1")
-	publish(h, s.addEvent("db-1", lease("web"), lease("db")))
+	publish(h, s.addEvent("db-1", newLease("web"), newLease("db")))
 	h.run()
 	woken("all", "db", "web")
-	publish(h, s.addEvent("db-1", lease("db"), nil))
+	publish(h, s.addEvent("db-1", newLease("db"), nil))
 	h.run()
 	woken("all", "db")
 }
@@ -63,13 +63,13 @@ func TestEachEventIsEncodedOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	publish(h, s.addEvent("a", nil, lease("web", "x")))
+	publish(h, s.addEvent("a", nil, newLease("web", "x")))
 	h.run()
 	var subs []*Subscription
 	for range 50 {
 		subs = append(subs, subscribe(t, h, Filter{Tags: []string{"x"}}, 1))
 	}
-	publish(h, s.addEvent("a", lease("web", "x"), lease("web", "x")), s.addEvent("a", lease("web", "x"), lease("web")))
+	publish(h, s.addEvent("a", newLease("web", "x"), newLease("web", "x")), s.addEvent("a", newLease("web", "x"), newLease("web")))
 	h.run()
 	s.reads = 0
 	for _, sub := range subs {
@@ -91,12 +91,12 @@ func TestEachEventIsEncodedOnce(t *testing.T) {
 func TestTheIdleAreNotCompacted(t *testing.T) {
 	s := new(source)
 	h := newTestHub(t, s, Config{Ring: 4})
-	publish(h, s.addEvent("a", nil, lease("web")))
+	publish(h, s.addEvent("a", nil, newLease("web")))
 	h.run()
 	idle := subscribe(t, h, Filter{Service: "db"}, 1)
 	revisions(t, idle)
 	for range 100 {
-		publish(h, s.addEvent("a", lease("web"), lease("web")))
+		publish(h, s.addEvent("a", newLease("web"), newLease("web")))
 		h.run()
 	}
 	s.dropped = 90
@@ -106,7 +106,7 @@ func TestTheIdleAreNotCompacted(t *testing.T) {
 	if !errors.Is(err, ErrCompacted) || !errors.As(err, &compacted) || *compacted != (CompactedError{After: 1, Oldest: 91}) {
 		t.Fatalf("error %v", err)
 	}
-	publish(h, s.addEvent("d", nil, lease("db")))
+	publish(h, s.addEvent("d", nil, newLease("db")))
 	h.run()
 	if got := revisions(t, idle); !slices.Equal(got, []uint64{102}) {
 		t.Errorf("got %v", got)
@@ -130,12 +130,12 @@ func TestDeliveredWhileTheLogIsRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.addEvent("a", nil, lease("web")) // before this hub
-	publish(h, s.addEvent("a", lease("web"), lease("web")))
+	s.addEvent("a", nil, newLease("web")) // before this hub
+	publish(h, s.addEvent("a", newLease("web"), newLease("web")))
 	h.run()
 	sub := subscribe(t, h, Filter{}, 0)
 	meanwhile = func() {
-		publish(h, s.addEvent("b", nil, lease("web")))
+		publish(h, s.addEvent("b", nil, newLease("web")))
 		h.run()
 		meanwhile = func() {}
 	}
@@ -173,7 +173,7 @@ func TestRunDelivers(t *testing.T) {
 		sub := subscribe(t, h, Filter{}, 0)
 		revisions(t, sub)
 		for want := uint64(1); want < 4; want++ {
-			publish(h, s.addEvent("a", nil, lease("web")))
+			publish(h, s.addEvent("a", nil, newLease("web")))
 			<-sub.Wait() // a bubble in which nobody wakes us is a deadlock
 			if events, _, err := sub.Next(10); err != nil || len(events) != 1 || events[0].Revision != want {
 				t.Fatalf("%v %v", events, err)
@@ -187,7 +187,7 @@ func TestRunDelivers(t *testing.T) {
 func TestCloseWakesEverybody(t *testing.T) {
 	s := new(source)
 	h := newTestHub(t, s, Config{})
-	publish(h, s.addEvent("a", nil, lease("web")))
+	publish(h, s.addEvent("a", nil, newLease("web")))
 	h.run()
 	idle, busy, gone := subscribe(t, h, Filter{}, 1), subscribe(t, h, Filter{ID: "a"}, 0), subscribe(t, h, Filter{}, 1)
 	revisions(t, idle)
@@ -205,7 +205,7 @@ func TestCloseWakesEverybody(t *testing.T) {
 	if _, err := h.Subscribe(Filter{}, 0); !errors.Is(err, ErrClosed) {
 		t.Errorf("error %v", err)
 	}
-	publish(h, s.addEvent("a", nil, lease("web")))
+	publish(h, s.addEvent("a", nil, newLease("web")))
 	h.run()
 }
 
@@ -228,7 +228,7 @@ func TestSubscriptionsAreBounded(t *testing.T) {
 func TestClosedSubscriptionsLeaveASharedTopic(t *testing.T) {
 	s := new(source)
 	h := newTestHub(t, s, Config{Subscriptions: 21})
-	publish(h, s.addEvent("first", nil, lease("web")))
+	publish(h, s.addEvent("first", nil, newLease("web")))
 	h.run()
 	var stays *Subscription
 	for range 20 {
@@ -238,7 +238,7 @@ func TestClosedSubscriptionsLeaveASharedTopic(t *testing.T) {
 		subscribe(t, h, Filter{IDs: []string{"a", "b"}}, s.now()).Close()
 		other := subscribe(t, h, Filter{ID: "c"}, s.now())
 		revisions(t, other)
-		e := s.addEvent("a", nil, lease("web"))
+		e := s.addEvent("a", nil, newLease("web"))
 		publish(h, e)
 		h.run()
 		if ready(other.Wait()) || len(revisions(t, stays)) != 1 {
@@ -257,7 +257,7 @@ func TestTheRingIsBounded(t *testing.T) {
 	s := new(source)
 	h := newTestHub(t, s, Config{Ring: 100, RingBytes: 10 * len(`{"revision":1}`)})
 	for i := range 1000 {
-		publish(h, s.addEvent(fmt.Sprint(i), nil, lease("web")))
+		publish(h, s.addEvent(fmt.Sprint(i), nil, newLease("web")))
 		if waiting := len(h.intake.next.events); waiting > 200 {
 			t.Fatalf("%d events wait", waiting)
 		}
@@ -299,7 +299,7 @@ func TestSubscribersBesideThePublisher(t *testing.T) {
 		})
 	}
 	for i := range events {
-		publish(h, s.addEvent("a", nil, lease(fmt.Sprint(i%2))))
+		publish(h, s.addEvent("a", nil, newLease(fmt.Sprint(i%2))))
 	}
 	reading.Wait()
 	cancel()
@@ -324,7 +324,7 @@ func begun(t *testing.T, encoded *int) (*source, *Hub) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	publish(h, s.addEvent("a", nil, lease("web")))
+	publish(h, s.addEvent("a", nil, newLease("web")))
 	h.run()
 	return s, h
 }
@@ -336,7 +336,7 @@ func TestWhatNobodyWatchedIsEncodedWhenItIsRead(t *testing.T) {
 	s, h := begun(t, &encoded)
 	subscribe(t, h, Filter{}, 0).Close()
 	for range 5 {
-		publish(h, s.addEvent("a", nil, lease("web")))
+		publish(h, s.addEvent("a", nil, newLease("web")))
 		h.run()
 	}
 	if encoded != 0 {
@@ -365,7 +365,7 @@ func TestWhoWantsEverythingHasNothingEncoded(t *testing.T) {
 	s, h := begun(t, &encoded)
 	all, others := subscribe(t, h, Everything(), 0), subscribe(t, h, Filter{Service: "db"}, 0)
 	for range 5 {
-		publish(h, s.addEvent("a", nil, lease("web")))
+		publish(h, s.addEvent("a", nil, newLease("web")))
 		h.run()
 	}
 	if got := revisions(t, all); len(got) != 6 {
@@ -375,7 +375,7 @@ func TestWhoWantsEverythingHasNothingEncoded(t *testing.T) {
 		t.Errorf("got revisions %v; %d events were encoded", got, encoded)
 	}
 	mine := subscribe(t, h, Filter{Service: "web"}, 1)
-	publish(h, s.addEvent("a", nil, lease("web")))
+	publish(h, s.addEvent("a", nil, newLease("web")))
 	h.run()
 	if got := revisions(t, mine); len(got) != 6 || encoded != 6 {
 		t.Errorf("got revisions %v; %d events were encoded", got, encoded)
@@ -392,14 +392,14 @@ func ringWeight(h *Hub) (sum int) {
 func TestASubscriptionReachesWhatTheHubHasNotDelivered(t *testing.T) {
 	src := &source{}
 	h := newTestHub(t, src, Config{})
-	publish(h, src.addEvent("a", nil, lease("web")))
+	publish(h, src.addEvent("a", nil, newLease("web")))
 	h.run()
-	publish(h, src.addEvent("b", nil, lease("web")))
+	publish(h, src.addEvent("b", nil, newLease("web")))
 	s := subscribe(t, h, Filter{}, 0)
 	if got := revisions(t, s); !slices.Equal(got, []uint64{1, 2}) {
 		t.Errorf("before the delivery: %v", got)
 	}
-	publish(h, src.addEvent("c", nil, lease("web")))
+	publish(h, src.addEvent("c", nil, newLease("web")))
 	h.run()
 	if got := revisions(t, s); !slices.Equal(got, []uint64{3}) {
 		t.Errorf("after the delivery: %v", got)
@@ -427,8 +427,8 @@ func TestViewPeopleHasNothingEncoded(t *testing.T) {
 	encoded := 0
 	s, h := begun(t, &encoded)
 	room := subscribe(t, h, Filter{Service: "web", View: ViewPeople}, 1)
-	publish(h, s.addEvent("a", nil, lease("web")))
-	publish(h, s.addEvent("a", lease("web"), lease("db")))
+	publish(h, s.addEvent("a", nil, newLease("web")))
+	publish(h, s.addEvent("a", newLease("web"), newLease("db")))
 	h.run()
 
 	events, _, err := room.Next(10)
@@ -437,10 +437,10 @@ func TestViewPeopleHasNothingEncoded(t *testing.T) {
 	}
 
 	leases := subscribe(t, h, Filter{Service: "web"}, s.now())
-	publish(h, s.addEvent("b", nil, lease("web")))
+	publish(h, s.addEvent("b", nil, newLease("web")))
 	h.run()
 	leases.Close()
-	publish(h, s.addEvent("c", nil, lease("web")))
+	publish(h, s.addEvent("c", nil, newLease("web")))
 	if h.run(); encoded != 1 {
 		t.Errorf("%d events were encoded, want the one that a watch of leases waited for", encoded)
 	}

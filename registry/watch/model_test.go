@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // reader is a subscription, with the results that it must have.
@@ -28,11 +29,11 @@ type world struct {
 	readers []*reader
 }
 
-func (w *world) services(t *rapid.T) *registry.Lease {
+func (w *world) services(t *rapid.T) *lease.Lease {
 	if rapid.IntRange(0, 3).Draw(t, "lives") == 0 {
 		return nil
 	}
-	l := lease(rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "service"), some(t, "tags", 0, "x", "y", "z")...)
+	l := newLease(rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "service"), some(t, "tags", 0, "x", "y", "z")...)
 	l.Spec.Owner = rapid.SampledFrom([]string{"", "ann", "bob", "cy"}).Draw(t, "owner")
 	return l
 }
@@ -105,7 +106,7 @@ func (r *reader) expect(e *registry.Event) verdict {
 		online, offline := e.OwnerFirst && in(f.Owners, e.Lease.Spec.Owner), e.OwnerLast && in(f.Owners, e.Before.Spec.Owner)
 		return verdict{matches: online || offline, online: online, offline: offline}
 	}
-	fits := func(l *registry.Lease) bool {
+	fits := func(l *lease.Lease) bool {
 		return l != nil && (f.ID == "" || f.ID == e.ID) && in(f.IDs, e.ID) && strings.HasPrefix(e.ID, f.Prefix) &&
 			(f.Service == "" || f.Service == l.Spec.Service) && in(f.Owners, l.Spec.Owner) &&
 			!slices.ContainsFunc(f.Tags, func(tag string) bool { return !slices.Contains(l.Spec.Tags, tag) })

@@ -1,9 +1,12 @@
 package watch
 
-import "github.com/rollcall/rollcall/registry"
+import (
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
+)
 
 // hides reports whether Filter.Personal keeps a lease, which may be nil, from the reader.
-func (f *Filter) hides(l *registry.Lease) bool {
+func (f *Filter) hides(l *lease.Lease) bool {
 	return f.Personal && f.View != ViewOwners && l != nil && !l.IsPersonal()
 }
 
@@ -15,7 +18,7 @@ func (f *Filter) visiblePart(e *registry.Event) *registry.Event {
 		arrival := *e
 		arrival.Type = registry.EventRegistered
 		arrival.Before = nil
-		arrival.Certificate = nil
+		arrival.EndRecord = nil
 		arrival.OwnerLast = false
 		return &arrival
 	case f.hides(e.Lease):

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Subscription delivers the events of one filter to one reader. Only Close and Filter may be
@@ -232,8 +233,8 @@ const bareSize = 256
 func mostSize(e *registry.Event) int {
 	const escaped = len(`\u0000`)
 	size := 0
-	for _, l := range []*registry.Lease{e.Lease, e.Before} {
-		if l == nil || l == e.Before && e.Certificate == nil { // an end record has the texts of Before
+	for _, l := range []*lease.Lease{e.Lease, e.Before} {
+		if l == nil || l == e.Before && e.EndRecord == nil { // an end record has the texts of Before
 			continue
 		}
 		size += len(l.Spec.Address) + len(l.Spec.Service) + len(l.Spec.Owner) + len(l.Spec.Person.Profile)

@@ -8,7 +8,7 @@ import (
 
 func TestFilter(t *testing.T) {
 	type event = registry.Event
-	web, webV2, db := lease("web"), lease("web", "v2", "eu"), lease("db")
+	web, webV2, db := newLease("web"), newLease("web", "v2", "eu"), newLease("db")
 	begun := &event{NS: "default", ID: "web-1", Lease: webV2}
 	gone := &event{NS: "default", ID: "web-1", Before: webV2}
 	plainer := &event{NS: "default", ID: "web-1", Before: webV2, Lease: web}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // condition is one condition of a filter.
@@ -216,12 +217,12 @@ func (t *topics) visitMatching(e *registry.Event, visit func(*topic)) {
 	}
 }
 
-func sameConditions(a, b *registry.Spec) bool {
+func sameConditions(a, b *lease.Spec) bool {
 	return a.Service == b.Service && a.Owner == b.Owner && slices.Equal(a.Tags, b.Tags)
 }
 
 // descend visits a topic, which may be nil, and those below it whose conditions a lease meets.
-func (t *topic) descend(id string, spec *registry.Spec, visit func(*topic)) {
+func (t *topic) descend(id string, spec *lease.Spec, visit func(*topic)) {
 	if t == nil {
 		return
 	}

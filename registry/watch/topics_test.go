@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func person(i int) string { return fmt.Sprintf("person-%d@example.org", i) }
@@ -88,12 +89,12 @@ func TestListedNamesAreBounded(t *testing.T) {
 func TestSlowReaderQueuesFewEventsAndMissesNone(t *testing.T) {
 	s := new(source)
 	h := newTestHub(t, s, Config{})
-	publish(h, s.addEvent("c", nil, lease("web")))
+	publish(h, s.addEvent("c", nil, newLease("web")))
 	h.run()
 	sub := subscribe(t, h, Filter{IDs: []string{"a", "b"}}, 1)
 	revisions(t, sub)
 	for range 3 * maxQueued {
-		publish(h, s.addEvent("a", nil, lease("web")), s.addEvent("c", nil, lease("web")))
+		publish(h, s.addEvent("a", nil, newLease("web")), s.addEvent("c", nil, newLease("web")))
 		if h.run(); len(sub.queue) > maxQueued {
 			t.Fatalf("%d events are queued", len(sub.queue))
 		}
@@ -128,8 +129,8 @@ func TestFollowersShareOneEncoding(t *testing.T) {
 	}
 }
 
-func owned(owner string) *registry.Lease {
-	return &registry.Lease{NS: "default", Spec: registry.Spec{Owner: owner}}
+func owned(owner string) *lease.Lease {
+	return &lease.Lease{NS: "default", Spec: lease.Spec{Owner: owner}}
 }
 
 // BenchmarkFollowers delivers arrivals on a node with a third of all people, each of which

@@ -95,7 +95,7 @@ func (g *Guard) AuditGrant(who Caller, cmd *registry.Grant, result *registry.Res
 		}
 	case err != nil && !cmd.IfAbsent && !errors.Is(err, backend.ErrOverloaded):
 		g.node.View(func(r *registry.Replica, _ time.Duration) {
-			l, _ := r.Lease(cmd.NS, cmd.ID)
+			l, _ := r.Leases().Get(cmd.NS, cmd.ID)
 			replaced = l.Epoch
 		})
 	}
@@ -114,7 +114,7 @@ func (g *Guard) AuditPatch(who Caller, cmd *registry.Patch, result *registry.Res
 		epoch, change = result.Lease.Epoch, catalog.TrafficOf(result.Previous).ChangeTo(catalog.TrafficOf(result.Lease))
 	case err != nil && !errors.Is(err, backend.ErrOverloaded):
 		g.node.View(func(r *registry.Replica, _ time.Duration) {
-			if l, alive := r.Lease(cmd.NS, cmd.ID); alive {
+			if l, alive := r.Leases().Get(cmd.NS, cmd.ID); alive {
 				epoch, change = cmp.Or(epoch, l.Epoch), catalog.TrafficOf(&l).ChangeTo(catalog.TrafficOf(&l).Patched(cmd))
 			}
 		})
@@ -138,6 +138,6 @@ func (g *Guard) AuditPing(who Caller, cmd *registry.Ping, result *registry.Resul
 	case err != nil:
 		g.AuditLease(who, "leave", cmd.NS, cmd.ID, 0, err, "failed", true)
 	case result.Code == core.OK:
-		g.AuditLease(who, "leave", cmd.NS, cmd.ID, result.Certificate.Epoch, nil, "failed", true)
+		g.AuditLease(who, "leave", cmd.NS, cmd.ID, result.EndRecord.Epoch, nil, "failed", true)
 	}
 }

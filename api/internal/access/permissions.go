@@ -368,12 +368,12 @@ func (g *Guard) findForeignID(t *knownToken, ns string, beats registry.Beats) (f
 		for i := range beats.Len() {
 			epoch, _ := beats.At(i)
 			ahead = ahead || epoch > revision
-			in, id, lives := r.Holder(epoch)
+			in, id, lives := r.Leases().Holder(epoch)
 			if !lives || in != ns {
 				continue
 			}
 			if len(t.Services) > 0 {
-				service = r.ServiceOf(epoch)
+				service = r.Leases().ServiceOf(epoch)
 			}
 			if !t.coversID(id) || !t.coversService(id, service) {
 				foreign = id

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // This file has the binding of tokens to services. Such a token neither puts a lease into another
@@ -83,10 +84,10 @@ func (g *Guard) AuthorizeEpoch(ctx context.Context, who Caller, permission, ns, 
 
 // awaitEpoch returns the lease of an epoch if that is live, and else the zero value. future is true
 // if the cluster has not reached the epoch.
-func (g *Guard) awaitEpoch(ctx context.Context, ns, id string, epoch uint64) (l registry.Lease, future bool, err error) {
+func (g *Guard) awaitEpoch(ctx context.Context, ns, id string, epoch uint64) (l lease.Lease, future bool, err error) {
 	read := func(r *registry.Replica, _ time.Duration) {
 		future = epoch > r.Revision()
-		if found, _ := r.Lease(ns, id); found.Epoch == epoch {
+		if found, _ := r.Leases().Get(ns, id); found.Epoch == epoch {
 			l = found
 		}
 	}
@@ -107,8 +108,8 @@ func (g *Guard) AuthorizeRenewal(who Caller, ns, id string, epoch uint64) (settl
 	}
 	var service string
 	g.node.View(func(r *registry.Replica, _ time.Duration) {
-		if in, holder, lives := r.Holder(epoch); lives && in == ns && holder == id {
-			service, settled = r.ServiceOf(epoch), true
+		if in, holder, lives := r.Leases().Holder(epoch); lives && in == ns && holder == id {
+			service, settled = r.Leases().ServiceOf(epoch), true
 		}
 	})
 	return settled, g.AuthorizeService(who, PermissionRenew, ns, id, service)
@@ -139,8 +140,8 @@ func (g *Guard) AuthorizeEviction(ctx context.Context, who Caller, ns, id string
 
 // authorizeHolder checks the service of the live lease of an id, or else of its job. The replica must have caught up.
 func (g *Guard) authorizeHolder(who Caller, permission, ns, id string) error {
-	var l registry.Lease
-	if g.node.View(func(r *registry.Replica, _ time.Duration) { l, _ = r.Lease(ns, id) }); l.Epoch == 0 || l.Spec.Pinged {
+	var l lease.Lease
+	if g.node.View(func(r *registry.Replica, _ time.Duration) { l, _ = r.Leases().Get(ns, id) }); l.Epoch == 0 || l.Spec.Pinged {
 		if j := job.Load(g.node.View, ns, id); j.Exists() {
 			l.Spec.Service = j.Service()
 		}
@@ -158,7 +159,7 @@ func (g *Guard) AuthorizeTakeovers(ctx context.Context, who Caller, grants ...re
 	}
 	for i := 0; err == nil && i < len(grants); i++ {
 		c, taken := &grants[i], false // the registry refuses IfAbsent for a live id, whatever its service
-		if g.node.View(func(r *registry.Replica, _ time.Duration) { taken = c.IfAbsent && r.EpochOf(c.NS, c.ID) != 0 }); !taken {
+		if g.node.View(func(r *registry.Replica, _ time.Duration) { taken = c.IfAbsent && r.Leases().EpochOf(c.NS, c.ID) != 0 }); !taken {
 			err = g.authorizeHolder(who, PermissionRegister, c.NS, c.ID)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/ticket"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // A caller with a ticket has a knownToken of its own, which is bound to the ticket's namespace and
@@ -25,7 +26,7 @@ import (
 type verifiedTicket struct {
 	*ticket.Claims
 	key   *knownKey
-	stamp registry.ProfileStamp
+	stamp lease.ProfileStamp
 	bans  atomic.Pointer[ownerBans] // see loadBans
 
 	paidForProfile atomic.Bool // see ChargeProfile
@@ -236,7 +237,7 @@ func (g *Guard) tryKeys(u *ticket.Unverified, keys []registry.TicketKey) *verifi
 		}
 		key := g.knownKeys.share(&stored)
 		if claims := u.Verify(stored.Algorithm, key.public); claims != nil {
-			stamp := registry.ProfileStamp{Issued: uint64(max(0, claims.Issued.Unix())), Arrived: uint64(time.Now().UnixMilli()), Rooms: claims.Rooms}
+			stamp := lease.ProfileStamp{Issued: uint64(max(0, claims.Issued.Unix())), Arrived: uint64(time.Now().UnixMilli()), Rooms: claims.Rooms}
 			return &verifiedTicket{Claims: claims, key: key, stamp: stamp}
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -78,7 +79,7 @@ func (g *Guard) AuthorizeOwnID(who Caller, permission, id string) error {
 }
 
 // SeesLease reports whether a list may show a lease to the caller. A ticket sees no instance.
-func (c Caller) SeesLease(l *registry.Lease) bool { return !c.HasTicket() || l.IsPersonal() }
+func (c Caller) SeesLease(l *lease.Lease) bool { return !c.HasTicket() || l.IsPersonal() }
 
 // OwnsID reports whether an id is in the id space of the caller's ticket.
 func (c Caller) OwnsID(ns, id string) bool {
@@ -97,11 +98,11 @@ func (t *verifiedTicket) joins(service string) bool {
 
 // Profile returns the claim public_profile of the caller's ticket, which the caller must have. The stamp
 // is zero if the ticket has no profile.
-func (c Caller) Profile() (string, registry.ProfileStamp) {
+func (c Caller) Profile() (string, lease.ProfileStamp) {
 	if t := c.ticket(); t.Profile != "" {
 		return t.Profile, t.stamp
 	}
-	return "", registry.ProfileStamp{}
+	return "", lease.ProfileStamp{}
 }
 
 // AuthorizeJoin refuses a lease of a service that the caller's ticket may not join.

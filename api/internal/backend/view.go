@@ -3,7 +3,7 @@ package backend
 import (
 	"iter"
 
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // View is an agent's view of the catalog, as DNS reads it. A version changes whenever the sequence
@@ -22,7 +22,7 @@ type View interface {
 
 // Instance is an instance of a service in a View.
 type Instance struct {
-	Spec     registry.Spec // as its lease has it
+	Spec     lease.Spec // as its lease has it
 	Weight   int
 	Fallback bool // it gets traffic only if no other instance does
 }

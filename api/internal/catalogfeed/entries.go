@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // A page ends with the entry that reaches one of these limits.
@@ -41,7 +42,7 @@ func (t *tally) add(e *wire.CatalogEntry, n int) {
 func (t tally) fillsPage() bool { return t.entries >= maxPageEntries || t.bytes >= maxPageBytes }
 
 // isShown tells whether the catalog has an entry for a lease. l may be nil.
-func isShown(l *registry.Lease) bool {
+func isShown(l *lease.Lease) bool {
 	switch {
 	case l == nil || l.ByTicket() || inFreeTextRoom(l):
 		return false
@@ -51,12 +52,12 @@ func isShown(l *registry.Lease) bool {
 	return l.Spec.Service != "" && l.Spec.Address != "" || catalog.IsMarked(l) || l.Spec.Service == catalog.AgentService
 }
 
-func inFreeTextRoom(l *registry.Lease) bool {
+func inFreeTextRoom(l *lease.Lease) bool {
 	return l.Spec.Owner != "" && catalog.LeaseService(l.Spec.Service) != l.Spec.Service
 }
 
 // entryOf returns the entry of a lease that is shown.
-func entryOf(l *registry.Lease) wire.CatalogEntry {
+func entryOf(l *lease.Lease) wire.CatalogEntry {
 	e := wire.CatalogEntry{Revision: l.Revision, Epoch: l.Epoch}
 	if catalog.IsRecordNS(l.NS) {
 		e.Key, e.Record = l.ID, json.RawMessage(l.Spec.Address)
@@ -66,10 +67,10 @@ func entryOf(l *registry.Lease) wire.CatalogEntry {
 	return e
 }
 
-func showLease(l *registry.Lease) *wire.CatalogLease {
+func showLease(l *lease.Lease) *wire.CatalogLease {
 	shown := &wire.CatalogLease{
 		Service: l.Spec.Service, Address: l.Spec.Address, Port: l.Spec.Port, Tags: l.Spec.Tags, HeldReason: l.HeldReason,
-		Draining: l.State == registry.Draining || l.Resumes == registry.Draining, Parent: l.Spec.Parent.ID,
+		Draining: l.State == lease.Draining || l.Resumes == lease.Draining, Parent: l.Spec.Parent.ID,
 	}
 	if len(l.Spec.Meta) > 0 {
 		shown.Meta = make(map[string]string, len(l.Spec.Meta))

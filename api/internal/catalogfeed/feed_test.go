@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -55,7 +56,7 @@ func (n *fakeNode) AwaitRevision(ctx context.Context, revision uint64) error {
 }
 
 func offer(ns string, i int, address string) *registry.Grant {
-	return &registry.Grant{NS: ns, ID: fmt.Sprint("web-", i), TTL: 10_000, Spec: registry.Spec{Service: "web", Address: address}}
+	return &registry.Grant{NS: ns, ID: fmt.Sprint("web-", i), TTL: 10_000, Spec: lease.Spec{Service: "web", Address: address}}
 }
 
 // churn registers n leases that no catalog shows.

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // maxListSteps bounds the work for one page in a namespace that is mostly presence.
@@ -90,7 +91,7 @@ func (f *Feed) readPage(at place) listed {
 	var (
 		size  tally
 		rows  []registry.Row
-		lease registry.Lease // reused, since most are presence
+		lease lease.Lease // reused, since most are presence
 	)
 	for step := 0; step < maxListSteps && page.More && !size.fillsPage(); step++ {
 		q := registry.Query{NS: catalog.RecordNS(at.ns), After: at.after, Limit: viewStep}

@@ -15,12 +15,13 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // targetOf returns host:port of a lease, or false if nobody can connect to it. An address is
 // free text, so only IP addresses and host names pass: other text could add a user, a path or
 // a query to the URL that is made of it.
-func targetOf(spec *registry.Spec) (string, bool) {
+func targetOf(spec *lease.Spec) (string, bool) {
 	host, _ := wire.SplitAddress(spec.Address, spec.Port)
 	if host == "" || spec.Port == 0 {
 		return "", false
@@ -47,7 +48,7 @@ type prometheusFormat struct {
 // labelPrefix begins every label, so that no lease can set one that steers a scrape.
 const labelPrefix = "__meta_rollcall_"
 
-func (f *prometheusFormat) addLease(row *registry.Row, spec *registry.Spec) int {
+func (f *prometheusFormat) addLease(row *registry.Row, spec *lease.Spec) int {
 	target, ok := targetOf(spec)
 	if !ok {
 		return len(f.body)
@@ -95,7 +96,7 @@ func joinTags(tags []string) string {
 // metaLabelNames returns a different name of [A-Za-z0-9_] for each key. When keys would get
 // the same name, the key that needs no change has it, or else the first. The others get _2,
 // _3 and so on, but never the name of another key.
-func metaLabelNames(meta []registry.Pair) []string {
+func metaLabelNames(meta []lease.Pair) []string {
 	names := make([]string, len(meta))
 	owners := make(map[string]int, len(meta))
 	for i, p := range meta {
@@ -150,7 +151,7 @@ const (
 	traefikServerBegin  = `{"url":`
 )
 
-func (f *traefikFormat) addLease(row *registry.Row, spec *registry.Spec) int {
+func (f *traefikFormat) addLease(row *registry.Row, spec *lease.Spec) int {
 	target, ok := targetOf(spec)
 	if !ok || row.Service == "" {
 		return f.size
@@ -161,9 +162,9 @@ func (f *traefikFormat) addLease(row *registry.Row, spec *registry.Spec) int {
 		f.size += len(row.Service) + len(traefikServiceBegin)
 	}
 	switch {
-	case f.statesChosen || row.State == registry.Alive:
+	case f.statesChosen || row.State == lease.Alive:
 		service.ready = append(service.ready, url)
-	case row.State == registry.Held && row.Resumes != registry.Draining:
+	case row.State == lease.Held && row.Resumes != lease.Draining:
 		service.held = append(service.held, url)
 	}
 	f.services[row.Service] = service
@@ -172,7 +173,7 @@ func (f *traefikFormat) addLease(row *registry.Row, spec *registry.Spec) int {
 }
 
 // schemeOf returns the meta value scheme if Traefik knows it, otherwise http.
-func schemeOf(spec *registry.Spec) string {
+func schemeOf(spec *lease.Spec) string {
 	for _, p := range spec.Meta {
 		if p.Key == "scheme" && (p.Value == "https" || p.Value == "h2c") {
 			return p.Value

@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Server serves the routes under /v1/sd.
@@ -54,7 +55,7 @@ var (
 type targetFormat interface {
 	// addLease adds a lease, and returns the approximate size of the list in bytes. Leases come
 	// in the order of their ids. spec is valid only during the call.
-	addLease(row *registry.Row, spec *registry.Spec) (size int)
+	addLease(row *registry.Row, spec *lease.Spec) (size int)
 	// finishList returns the body, and whether it has no target.
 	finishList() (body []byte, empty bool)
 }
@@ -129,7 +130,7 @@ func (s *Server) makeTargetList(q registry.Query, format targetFormat) *targetLi
 	list := &targetList{listPoint: s.readListPoint()}
 	var (
 		rows  []registry.Row
-		spec  registry.Spec
+		spec  lease.Spec
 		count int
 	)
 	q.Limit = wire.MaxLimit

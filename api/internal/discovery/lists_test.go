@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/rollcall/rollcall/api/internal/backend"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func FuzzTargetIsOnlyAHost(f *testing.F) {
@@ -16,7 +16,7 @@ func FuzzTargetIsOnlyAHost(f *testing.F) {
 		f.Add(address)
 	}
 	f.Fuzz(func(t *testing.T, address string) {
-		target, ok := targetOf(&registry.Spec{Address: address, Port: 80})
+		target, ok := targetOf(&lease.Spec{Address: address, Port: 80})
 		if !ok {
 			return
 		}

@@ -116,7 +116,7 @@ func mayHaveChanged(replica *registry.Replica, f *watch.Filter, after uint64) bo
 	events, upTo, kept := replica.SiftEvents(f.Sieve(), after, maxCheckedEvents)
 	return !kept || upTo < replica.Revision() || slices.ContainsFunc(events, func(e registry.Event) bool {
 		matches, _ := f.Match(&e)
-		if !matches || e.Before == nil || e.Certificate != nil {
+		if !matches || e.Before == nil || e.EndRecord != nil {
 			return matches
 		}
 

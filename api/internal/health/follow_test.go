@@ -18,7 +18,7 @@ func (w *world) playRandom(rng *rand.Rand) {
 	pick := func(words string) string { list := strings.Fields(words); return list[rng.IntN(len(list))] }
 	id, service := fmt.Sprint("i", rng.IntN(8)), randomServices[rng.IntN(len(randomServices))]
 	verb := pick(map[string]string{"": "run device", "api": "run", "cron": "ping", "room": "device", "web": "up up unready device"}[service])
-	if l, lives := w.Replica.Lease("default", id); lives && l.Spec.Pinged {
+	if l, lives := w.Replica.Leases().Get("default", id); lives && l.Spec.Pinged {
 		verb = pick("leave fail expire")
 	} else if lives {
 		verb = pick("leave leave fail expire drain critical pass hold " + verb)
@@ -106,8 +106,8 @@ func TestSummaryCatchesUpWithManyEvents(t *testing.T) {
 		w.pushOut(recordsPerSecond)
 		last := Summarize(w.View, noIncidents, nil)
 		w.pushOut(eventsPerView + 1)
-		if o, _ := Summarize(w.View, noIncidents, last).Overview("busy", wire.Window{}, nil, Page{}); o.Counts.Alive != w.Replica.Len() {
-			t.Errorf("a log of %d: %d of %d leases", keep, o.Counts.Alive, w.Replica.Len())
+		if o, _ := Summarize(w.View, noIncidents, last).Overview("busy", wire.Window{}, nil, Page{}); o.Counts.Alive != w.Replica.Leases().Len() {
+			t.Errorf("a log of %d: %d of %d leases", keep, o.Counts.Alive, w.Replica.Leases().Len())
 		}
 	}
 }

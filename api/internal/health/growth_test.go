@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // dimensions are the ways in which a state grows, each with the script for the item #.
@@ -28,7 +29,7 @@ func newGrown(t testing.TB, script string, n int) *world {
 	w.play("up a b")
 	for i := range n {
 		if w.wait(1); script == "" {
-			w.apply(&registry.Grant{NS: fmt.Sprint("n", i), ID: "a", TTL: ttl, Spec: registry.Spec{Service: "web"}})
+			w.apply(&registry.Grant{NS: fmt.Sprint("n", i), ID: "a", TTL: ttl, Spec: lease.Spec{Service: "web"}})
 		} else {
 			w.play(strings.ReplaceAll(script, "#", strconv.Itoa(i)))
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // model counts the leases of one service after each step.
@@ -26,14 +27,14 @@ type model struct {
 func (m *model) count(w *world, service string) {
 	m.counts = wire.Counts{}
 	for i := range modelIDs {
-		switch l, _ := w.Replica.Lease("default", fmt.Sprint(service, i)); {
-		case l.State == registry.Alive:
+		switch l, _ := w.Replica.Leases().Get("default", fmt.Sprint(service, i)); {
+		case l.State == lease.Alive:
 			m.counts.Alive++
-		case l.State == registry.Held:
+		case l.State == lease.Held:
 			m.counts.Held++
 		case l.Spec.Check.Critical:
 			m.counts.Critical++
-		case l.State == registry.Draining:
+		case l.State == lease.Draining:
 			m.counts.Draining++
 		}
 	}
@@ -49,7 +50,7 @@ func (m *model) step(w *world, rng *rand.Rand, service string) {
 		verbs = verbs[:4]
 	}
 	verb := verbs[rng.IntN(len(verbs))]
-	switch _, lives := w.Replica.Lease("default", id); {
+	switch _, lives := w.Replica.Leases().Get("default", id); {
 	case !lives:
 		verb = birth
 	case verb == "fail" || verb == "evict" || verb == "expire":
@@ -91,8 +92,8 @@ func TestAgainstANaiveReplay(t *testing.T) {
 				t.Errorf("seed %d, %s:\n got %+v\nwant %+v", seed, row.Service, got, want)
 			}
 		}
-		if live(o.Counts) != w.Replica.Len() {
-			t.Errorf("seed %d: %+v of %d leases", seed, o.Counts, w.Replica.Len())
+		if live(o.Counts) != w.Replica.Leases().Len() {
+			t.Errorf("seed %d: %+v of %d leases", seed, o.Counts, w.Replica.Leases().Len())
 		}
 	}
 }
@@ -163,7 +164,7 @@ func TestCountsAreExactWhileLeasesChange(t *testing.T) {
 		s := Summarize(func(f func(*registry.Replica, time.Duration)) {
 			for range 100 {
 				id, verb := fmt.Sprint("w", rng.IntN(leases)), []string{"up", "drain", "leave"}[rng.IntN(3)]
-				if _, lives := w.Replica.Lease("default", id); lives || verb == "up" {
+				if _, lives := w.Replica.Leases().Get("default", id); lives || verb == "up" {
 					w.apply(w.command(verb, id))
 				}
 			}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // clockSlackMS is by how much a wall clock must have stepped back for earlier times to be corrected.
@@ -72,7 +73,7 @@ func newReplay(c *registry.Census, ofThings bool) *replay {
 	// A lease that has changed presumably began alive, and had its later state at keptSince.
 	changed := make(map[uint64]bool) // by epoch
 	for i := range c.Leases {
-		if l := &c.Leases[i]; l.Changed && l.State != registry.Alive {
+		if l := &c.Leases[i]; l.Changed && l.State != lease.Alive {
 			changed[l.Epoch] = true
 		}
 	}
@@ -88,7 +89,7 @@ func newReplay(c *registry.Census, ofThings bool) *replay {
 			catchUp()
 		} else if at = min(at, r.keptSince); changed[p.Revision] {
 			later = append(later, registry.Change{NS: p.NS, ID: p.ID, Before: p.After, After: p.After})
-			p.After.State, later[len(later)-1].Before.State = registry.Alive, registry.Alive
+			p.After.State, later[len(later)-1].Before.State = lease.Alive, lease.Alive
 		}
 		r.apply(&p.Change, at, true)
 	}

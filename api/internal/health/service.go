@@ -6,6 +6,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Times of the rules, in milliseconds.
@@ -84,19 +85,19 @@ func (s *service) isGuest(id string, t registry.Traits) bool {
 
 func count(c *wire.Counts, t registry.Traits, more int) {
 	switch {
-	case t.State == registry.Alive:
+	case t.State == lease.Alive:
 		c.Alive += more
-	case t.State == registry.Held:
+	case t.State == lease.Held:
 		c.Held += more
-	case t.State == registry.Draining && t.Critical:
+	case t.State == lease.Draining && t.Critical:
 		c.Critical += more
-	case t.State == registry.Draining:
+	case t.State == lease.Draining:
 		c.Draining += more
 	}
 }
 
 func isAiling(t registry.Traits) bool {
-	return t.State == registry.Held || t.State == registry.Draining && t.Critical
+	return t.State == lease.Held || t.State == lease.Draining && t.Critical
 }
 
 func live(c wire.Counts) int { return c.Alive + c.Draining + c.Critical + c.Held }
@@ -157,7 +158,7 @@ func (s *service) move(id string, from, to registry.Traits) {
 	} else if isAiling(from) {
 		delete(s.ailing, id)
 	}
-	if from.State == registry.Held {
+	if from.State == lease.Held {
 		s.troubleAt, s.recent = s.now, remember(s.recent, id)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const (
@@ -102,23 +103,23 @@ func (w *world) command(verb, name string) registry.Command {
 	if !found {
 		service, id = "web", name
 	}
-	l, _ := w.Replica.Lease("default", id)
-	grant := &registry.Grant{NS: "default", ID: id, TTL: ttl, Spec: registry.Spec{Service: service}}
-	patch := &registry.Patch{NS: "default", ID: id, Epoch: l.Epoch, State: new(registry.Draining)}
+	l, _ := w.Replica.Leases().Get("default", id)
+	grant := &registry.Grant{NS: "default", ID: id, TTL: ttl, Spec: lease.Spec{Service: service}}
+	patch := &registry.Patch{NS: "default", ID: id, Epoch: l.Epoch, State: new(lease.Draining)}
 	burials := []registry.Burial{{Epoch: l.Epoch, Seq: l.Seq, AgeMS: uint32(min(ttl, w.Wall-l.RenewedAt))}}
 	switch verb {
 	case "up":
-		grant.Spec.Address, grant.Spec.Tags, grant.Spec.Meta = "10.0.0.1", []string{"a", "b"}, []registry.Pair{{Key: "k", Value: "v"}}
+		grant.Spec.Address, grant.Spec.Tags, grant.Spec.Meta = "10.0.0.1", []string{"a", "b"}, []lease.Pair{{Key: "k", Value: "v"}}
 	case "run":
 	case "ping":
 		grant.Spec.Pinged = true
 	case "device":
 		grant.Spec.Owner = "ann"
 	case "child":
-		parent, _ := w.Replica.Lease("default", "hub")
-		grant.Spec.Parent = registry.Parent{ID: "hub", Epoch: parent.Epoch}
+		parent, _ := w.Replica.Leases().Get("default", "hub")
+		grant.Spec.Parent = lease.Parent{ID: "hub", Epoch: parent.Epoch}
 	case "unready":
-		grant.Draining, grant.Spec.Check = true, registry.CheckResult{Critical: true}
+		grant.Draining, grant.Spec.Check = true, lease.CheckResult{Critical: true}
 	case "contend":
 		return &registry.Contend{Grant: *grant, Limit: 1}
 	case "dismiss":
@@ -138,10 +139,10 @@ func (w *world) command(verb, name string) registry.Command {
 	case "drain":
 		return patch
 	case "critical":
-		patch.Check = &registry.CheckResult{Critical: true, Output: strings.Repeat("refused ", 30)}
+		patch.Check = &lease.CheckResult{Critical: true, Output: strings.Repeat("refused ", 30)}
 		return patch
 	case "pass":
-		patch.State = new(registry.Alive)
+		patch.State = new(lease.Alive)
 		return patch
 	default:
 		w.Fatalf("unknown verb %q", verb)

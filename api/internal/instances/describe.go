@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Describe returns an id with its live or last lease, and its periods since a time in Unix
@@ -15,17 +16,17 @@ import (
 func Describe(r *registry.Replica, mono time.Duration, ns, id string, sinceMS int64) (wire.Instance, bool) {
 	in := wire.Instance{ID: id, Flapping: r.Flapping(ns, id, r.ClusterNow(mono))}
 	past := timeline{since: sinceMS}
-	l, lives := r.Lease(ns, id)
+	l, lives := r.Leases().Get(ns, id)
 	c, ended := r.Certificate(ns, id)
 	switch {
 	case lives:
 		in.Service, in.State, in.Epoch, in.TTLMS = l.Spec.Service, liveState(&l), l.Epoch, int64(l.TTL)
-		in.HeldReason, in.Check, in.Children = l.HeldReason, render.Check(&l.Spec), r.ChildCount(&l)
+		in.HeldReason, in.Check, in.Children = l.HeldReason, render.Check(&l.Spec), r.Leases().ChildCount(&l)
 		setSpec(&in, &l.Spec)
 		past.begin(&l, 0, "")
 	case ended:
 		in.Service, in.State, in.Epoch, in.TTLMS = c.Service, endState(&c), c.Epoch, int64(c.TTL)
-		if c.Cause == registry.CauseReplaced { // the end record of its successor is gone
+		if c.Cause == lease.CauseReplaced { // the end record of its successor is gone
 			in.State = Left.String()
 		}
 		spec, _ := c.Spec()
@@ -40,7 +41,7 @@ func Describe(r *registry.Replica, mono time.Duration, ns, id string, sinceMS in
 	return in, true
 }
 
-func setSpec(in *wire.Instance, spec *registry.Spec) {
+func setSpec(in *wire.Instance, spec *lease.Spec) {
 	in.Address, in.Port, in.Tags = spec.Address, int(spec.Port), spec.Tags
 	in.Owner, in.Parent, in.Pinged = spec.Owner, spec.Parent.ID, spec.Pinged
 }

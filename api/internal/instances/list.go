@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/scan"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // describedAtOnce is how many ids are described in one view.
@@ -20,9 +21,9 @@ type Query struct {
 	SinceMS       int64   // start of the periods; ids that left before it are not listed
 	Offset, Limit int
 	// Keep is nil, or says which of the selected ids count.
-	Keep func(id string, spec *registry.Spec) bool
+	Keep func(id string, spec *lease.Spec) bool
 
-	spec registry.Spec // memory to reuse
+	spec lease.Spec // memory to reuse
 }
 
 // entry is an id with its place in the list.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // The limits of the past of one id.
@@ -19,13 +20,13 @@ const (
 type timeline struct {
 	since int64
 
-	periods []wire.Period   // the newest first
-	open    wire.Period     // the period whose start is not known yet
-	lease   *registry.Lease // the lease during open; nil if no period is open
+	periods []wire.Period // the newest first
+	open    wire.Period   // the period whose start is not known yet
+	lease   *lease.Lease  // the lease during open; nil if no period is open
 }
 
 // begin opens the period of a lease that ends at a time, 0 if it lasts.
-func (t *timeline) begin(l *registry.Lease, to int64, cause string) {
+func (t *timeline) begin(l *lease.Lease, to int64, cause string) {
 	t.open, t.lease = wire.Period{State: liveState(l), To: wire.Time(to), Cause: cause}, l
 }
 
@@ -76,8 +77,8 @@ func (t *timeline) readEvents(s *registry.State, ns, id string) (keptSince int64
 // undo goes back to the time before an event, and reports whether a period began or ended with it.
 func (t *timeline) undo(e *registry.Event) bool {
 	var cause string
-	if e.Certificate != nil {
-		cause = endState(e.Certificate)
+	if e.EndRecord != nil {
+		cause = endState(e.EndRecord)
 	} else if e.Before != nil && liveState(e.Before) == liveState(e.Lease) {
 		t.lease = e.Before
 		return false
@@ -100,9 +101,9 @@ func (t *timeline) finishWithoutEvents(droppedAt int64, ends []registry.Event) (
 		t.finish(max(droppedAt, l.GrantedAt))
 	}
 	for i := 0; i < len(ends) && ends[i].At > t.since && len(t.periods) < maxPeriods; i++ {
-		c := ends[i].Certificate
+		c := ends[i].EndRecord
 		from := min(c.At, cmp.Or(c.RenewedAt, c.At))
-		t.periods = append(t.periods, wire.Period{State: registry.Alive.String(), From: wire.Time(from), To: wire.Time(c.At), Cause: endState(c)})
+		t.periods = append(t.periods, wire.Period{State: lease.Alive.String(), From: wire.Time(from), To: wire.Time(c.At), Cause: endState(c)})
 	}
 	return keptSince
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // State is a value of wire.Instance.State. Lists have them in this order, with the three kinds of
@@ -47,14 +48,14 @@ func StateOf(b registry.Standing) State {
 		return Critical
 	}
 	return [...]State{
-		registry.Alive: Alive, registry.Draining: Draining, registry.Held: Held,
-		registry.Left: Left, registry.Expired: Expired, registry.Evicted: Evicted,
+		lease.Alive: Alive, lease.Draining: Draining, lease.Held: Held,
+		lease.Left: Left, lease.Expired: Expired, lease.Evicted: Evicted,
 	}[b.State]
 }
 
 // StateName returns the wire.Instance.State of an id, or "" if nothing is known of it.
 func StateName(r *registry.Replica, ns, id string) string {
-	if l, lives := r.Lease(ns, id); lives {
+	if l, lives := r.Leases().Get(ns, id); lives {
 		return liveState(&l)
 	}
 	if c, ended := r.Certificate(ns, id); ended {
@@ -63,15 +64,15 @@ func StateName(r *registry.Replica, ns, id string) string {
 	return ""
 }
 
-func liveState(l *registry.Lease) string {
-	if l.State == registry.Draining && l.Spec.Check.Critical {
+func liveState(l *lease.Lease) string {
+	if l.State == lease.Draining && l.Spec.Check.Critical {
 		return Critical.String()
 	}
 	return l.State.String()
 }
 
 // endState returns the cause of an end, or "failed".
-func endState(c *registry.Certificate) string {
+func endState(c *lease.EndRecord) string {
 	if c.Failed {
 		return Failed.String()
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // This file finds the checks that fail or warn now, whatever has become of their incidents.
@@ -57,7 +58,7 @@ func (c badCheck) consulBrief(node string) string {
 }
 
 // badCheckOfLease returns the failing check that a lease carries. An operator's drain moves it to the meta.
-func badCheckOfLease(l *registry.Lease) (badCheck, bool) {
+func badCheckOfLease(l *lease.Lease) (badCheck, bool) {
 	hidden := l.Spec.MetaValue(catalog.MetaFailedChecks)
 	check := badCheck{verb: badVerbs[catalog.Critical], output: cmp.Or(l.Spec.Check.Output, hidden)}
 	return check, l.Spec.Check.Critical || hidden != "" && catalog.Drains(l)
@@ -80,7 +81,7 @@ func worstCheckIn(record *catalog.Record) (badCheck, bool) {
 }
 
 // badCheckOf returns the bad check of a live lease, from the lease itself or else from its record.
-func (n *namespace) badCheckOf(l *registry.Lease) (badCheck, bool) {
+func (n *namespace) badCheckOf(l *lease.Lease) (badCheck, bool) {
 	if check, isBad := badCheckOfLease(l); isBad || !catalog.IsMarked(l) {
 		return check, isBad
 	}
@@ -94,7 +95,7 @@ func (n *namespace) badCheckOf(l *registry.Lease) (badCheck, bool) {
 
 // checkedThing returns the thing that answers for the check of a lease. People, rooms and batch work have none, and
 // the checks of a machine are in its record.
-func (n *namespace) checkedThing(l *registry.Lease) (key, bool) {
+func (n *namespace) checkedThing(l *lease.Lease) (key, bool) {
 	rules := rulesOf(&l.Spec)
 
 	switch kind := incident.KindOf(l.ID, rules); {
@@ -112,7 +113,7 @@ func (n *namespace) checkedThing(l *registry.Lease) (key, bool) {
 
 // noteChecks gives a notice to each thing that has a bad check. Of several checks, it names the first.
 func (n *namespace) noteChecks() {
-	n.visitLeases(registry.Query{NS: n.name, States: []registry.LeaseState{registry.Draining}}, func(l *registry.Lease) {
+	n.visitLeases(registry.Query{NS: n.name, States: []lease.State{lease.Draining}}, func(l *lease.Lease) {
 		if _, isBad := badCheckOfLease(l); isBad {
 			n.noteCheckOf(l)
 		}
@@ -130,7 +131,7 @@ func (n *namespace) noteChecks() {
 
 // noteCheckOf gives a notice to the thing that answers for a lease, if the lease has a bad check. It reads the check
 // last, because decoding a record is slow.
-func (n *namespace) noteCheckOf(l *registry.Lease) {
+func (n *namespace) noteCheckOf(l *lease.Lease) {
 	k, counts := n.checkedThing(l)
 	if !counts || !n.hasRoomForNotice(k.kind) {
 		return
@@ -154,7 +155,7 @@ func (n *namespace) noteCheckOf(l *registry.Lease) {
 }
 
 // noteHostRecord notes a bad check that belongs to a machine or a Consul node, and to no service.
-func (n *namespace) noteHostRecord(stored *registry.Lease) {
+func (n *namespace) noteHostRecord(stored *lease.Lease) {
 	n.work.Add(1)
 	record := catalog.DecodeRecord(stored)
 	check, isBad := worstCheckIn(record)
@@ -192,15 +193,15 @@ func (n *namespace) noteOwnCheck(instance *wire.Thing) {
 }
 
 // lease returns a live lease, or a zero one.
-func (s *Snapshot) lease(ns, id string) (l registry.Lease) {
-	s.read(func(r *registry.Replica) { l, _ = r.Lease(ns, id) })
+func (s *Snapshot) lease(ns, id string) (l lease.Lease) {
+	s.read(func(r *registry.Replica) { l, _ = r.Leases().Get(ns, id) })
 	return l
 }
 
 // visitLeases visits the live leases that match a query, while the replica is not locked. It reuses the lease.
-func (n *namespace) visitLeases(q registry.Query, visit func(*registry.Lease)) {
+func (n *namespace) visitLeases(q registry.Query, visit func(*lease.Lease)) {
 	var rows []registry.Row
-	var l registry.Lease
+	var l lease.Lease
 	q.Limit = stepSize
 
 	for page := (registry.Page{More: true}); page.More; runtime.Gosched() { // renewals go first

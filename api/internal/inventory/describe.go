@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // maxIncidents limits the incidents of a description.
@@ -106,7 +107,7 @@ func (n *namespace) isRelated(in *incident.Incident, k key) bool {
 
 // agentOf returns the live or last agent of a machine, or nil.
 func (n *namespace) agentOf(machine string) *wire.Agent {
-	var spec registry.Spec
+	var spec lease.Spec
 	var known bool
 	if n.read(func(r *registry.Replica) { spec, known = r.LatestSpec(n.name, catalog.MachineID(machine)) }); !known {
 		return nil
@@ -124,10 +125,10 @@ func (n *namespace) agentOf(machine string) *wire.Agent {
 }
 
 // catalogRecord returns the lease that has a machine's entry in the catalog, or a zero lease.
-func (n *namespace) catalogRecord(machine string) (record registry.Lease) {
+func (n *namespace) catalogRecord(machine string) (record lease.Lease) {
 	n.read(func(r *registry.Replica) {
 		var found bool
-		if record, found = r.Lease(catalog.RecordNS(n.name), catalog.NodeKey(machine)); found {
+		if record, found = r.Leases().Get(catalog.RecordNS(n.name), catalog.NodeKey(machine)); found {
 			return
 		}
 		for _, l := range r.List(registry.Query{NS: catalog.RecordNS(n.name), Tags: []string{catalog.NodeTag(machine)}, Limit: 1}).Leases {
@@ -138,7 +139,7 @@ func (n *namespace) catalogRecord(machine string) (record registry.Lease) {
 }
 
 // machineChecks returns the checks of a machine, and then those of some of its parts.
-func (n *namespace) machineChecks(record *registry.Lease, parts []wire.Thing) []wire.ThingCheck {
+func (n *namespace) machineChecks(record *lease.Lease, parts []wire.Thing) []wire.ThingCheck {
 	checks := n.checksIn(record, "")
 	for i := range parts {
 		checks = append(checks, n.instanceChecks(parts[i].Name)...)
@@ -147,12 +148,14 @@ func (n *namespace) machineChecks(record *registry.Lease, parts []wire.Thing) []
 }
 
 func (n *namespace) instanceChecks(id string) []wire.ThingCheck {
-	var record registry.Lease
-	n.read(func(r *registry.Replica) { record, _ = r.Lease(catalog.RecordNS(n.name), catalog.ServicePrefix+id) })
+	var record lease.Lease
+	n.read(func(r *registry.Replica) {
+		record, _ = r.Leases().Get(catalog.RecordNS(n.name), catalog.ServicePrefix+id)
+	})
 	return n.checksIn(&record, id)
 }
 
-func (n *namespace) checksIn(l *registry.Lease, instance string) (checks []wire.ThingCheck) {
+func (n *namespace) checksIn(l *lease.Lease, instance string) (checks []wire.ThingCheck) {
 	record := catalog.DecodeRecord(l)
 	if record == nil {
 		return nil
@@ -160,7 +163,7 @@ func (n *namespace) checksIn(l *registry.Lease, instance string) (checks []wire.
 
 	var isStale bool
 	n.read(func(r *registry.Replica) {
-		isStale = record.ByAgent && r.EpochOf(n.name, catalog.MachineID(record.OnNode)) == 0
+		isStale = record.ByAgent && r.Leases().EpochOf(n.name, catalog.MachineID(record.OnNode)) == 0
 	})
 
 	for _, c := range record.Checks {

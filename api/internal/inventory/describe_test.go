@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func (w *world) description(kind, name string) wire.Description {
@@ -20,7 +21,7 @@ func TestInvisiblePersonIsOnlineOnlyInTheRoom(t *testing.T) {
 	w.play("tab t0 bob; leave t0") // unlike ann, he was seen
 	for tab, owner := range map[string]string{"t1": "ann", "t2": "bob"} {
 		grant := w.command("tab", tab, owner, "").(*registry.Grant)
-		grant.Choice = &registry.Choice{Status: registry.StatusInvisible}
+		grant.Choice = &registry.Choice{Status: lease.StatusInvisible}
 		w.apply(grant)
 	}
 	w.play("join m1 lobby t1; join m2 lobby t2")

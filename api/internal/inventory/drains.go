@@ -9,10 +9,11 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // whyDraining returns the reason of a lease that drains.
-func whyDraining(r *registry.Replica, l *registry.Lease) string {
+func whyDraining(r *registry.Replica, l *lease.Lease) string {
 	var kept wire.Drain
 	if r.KeepsDrain(l.NS, l.ID) {
 		_ = json.Unmarshal([]byte(r.IncidentValue(registry.IncidentKey{Table: registry.DrainTable, NS: l.NS, Name: l.ID})), &kept) // it only adds details
@@ -33,7 +34,7 @@ func whyDraining(r *registry.Replica, l *registry.Lease) string {
 // recordInMaintenance returns a record of the catalog, or nil if it cannot be in maintenance. That spares lists the
 // decoding of nearly all records.
 func recordInMaintenance(r *registry.Replica, ns, key string) *catalog.Record {
-	l, _ := r.Lease(catalog.RecordNS(ns), key)
+	l, _ := r.Leases().Get(catalog.RecordNS(ns), key)
 	if !strings.Contains(l.Spec.Address, catalog.NodeMaintenance) && !strings.Contains(l.Spec.Address, catalog.MaintenancePrefix) {
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // readHosts returns the hosts of the live and the former agents.
@@ -20,9 +21,9 @@ func (n *namespace) readHosts() *incident.AgentHosts {
 		n.read(func(r *registry.Replica) {
 			found, more = r.ScanIDs(scan, found[:0])
 			for i := range found {
-				var end registry.Certificate
+				var end lease.EndRecord
 				id := found[i].ID
-				if r.EpochOf(n.name, id) == 0 {
+				if r.Leases().EpochOf(n.name, id) == 0 {
 					end, _ = r.Certificate(n.name, id)
 				}
 				if spec, _ := r.LatestSpec(n.name, id); catalog.MachineName(id) != "" {
@@ -73,7 +74,7 @@ func (s *Snapshot) locate(things []wire.Thing) {
 }
 
 func (n *namespace) nameMachine(instance *wire.Thing) {
-	var spec registry.Spec
+	var spec lease.Spec
 	n.read(func(r *registry.Replica) { spec, _ = r.LatestSpec(n.name, instance.Name) })
 	if catalog.MachineName(spec.Parent.ID) != "" {
 		return

@@ -11,23 +11,24 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // This file has the things that are one lease: instances and machines.
 
-func rulesOf(spec *registry.Spec) incident.Lease {
+func rulesOf(spec *lease.Spec) incident.Lease {
 	return incident.Lease{Service: spec.Service, Pinged: spec.Pinged, Contends: spec.Contends, Addressed: spec.Address != "" || spec.Port != 0, Owned: spec.Owner != ""}
 }
 
 // Serves reports whether a lease is an instance of its service.
-func Serves(id string, spec *registry.Spec) bool {
+func Serves(id string, spec *lease.Spec) bool {
 	return incident.Serves(id, rulesOf(spec))
 }
 
 // ofID returns an id as an instance, by its live or last lease. It also returns the kind that the lease stands for.
 func ofID(r *registry.Replica, ns, id string) (t wire.Thing, kind string) {
 	t = wire.Thing{NS: ns, ThingRef: wire.ThingRef{Kind: thing.Instance, Name: id}}
-	l, lives := r.Lease(ns, id)
+	l, lives := r.Leases().Get(ns, id)
 	if lives {
 		t.State, t.Since, t.Reason = liveState(r, &l)
 	} else if end, ended := r.Certificate(ns, id); ended {
@@ -43,17 +44,17 @@ func ofID(r *registry.Replica, ns, id string) (t wire.Thing, kind string) {
 	return t, incident.KindOf(id, rulesOf(&l.Spec))
 }
 
-func liveState(r *registry.Replica, l *registry.Lease) (state string, since wire.Time, reason string) {
+func liveState(r *registry.Replica, l *lease.Lease) (state string, since wire.Time, reason string) {
 	if l.Revision == l.Epoch { // otherwise only its events know when its state began
 		since = wire.Time(l.GrantedAt)
 	}
 
 	switch {
-	case l.State == registry.Held:
+	case l.State == lease.Held:
 		return thing.Held, wire.Time(l.RenewedAt), "it is silent, but stays listed because many fell silent at once"
 	case l.Spec.Check.Critical:
 		return thing.Unhealthy, since, withNote("its check fails", l.Spec.Check.Output)
-	case l.State == registry.Draining:
+	case l.State == lease.Draining:
 		reason = whyDraining(r, l)
 		if output := l.Spec.MetaValue(catalog.MetaFailedChecks); output != "" && l.Spec.Service != catalog.AgentService {
 			reason = joinReasons(reason, withNote("its check fails", output)) // a drain hides the check
@@ -63,7 +64,7 @@ func liveState(r *registry.Replica, l *registry.Lease) (state string, since wire
 	return thing.Up, wire.Time(l.GrantedAt), ""
 }
 
-func endState(end *registry.Certificate, spec *registry.Spec) (state, reason string) {
+func endState(end *lease.EndRecord, spec *lease.Spec) (state, reason string) {
 	switch {
 	case !end.Died():
 		return thing.Stopped, "it left cleanly"
@@ -73,7 +74,7 @@ func endState(end *registry.Certificate, spec *registry.Spec) (state, reason str
 		return thing.Dead, "it died with its parent " + spec.Parent.ID
 	case end.Failed:
 		return thing.Dead, cmp.Or(words.Line(end.Reason, maxReason), "it left as failed")
-	case end.Cause == registry.CauseEvicted:
+	case end.Cause == lease.CauseEvicted:
 		return thing.Dead, "an operator evicted it"
 	}
 	return thing.Dead, "no heartbeat for " + words.Milliseconds(int64(end.LastRenewalAgeMS))
@@ -102,7 +103,7 @@ func findMachine(r *registry.Replica, ns, name string) (wire.Thing, bool) {
 	}
 
 	t.Kind, t.Name, t.ID, t.Service, t.Machine = thing.Machine, name, t.Name, "", ""
-	if l, _ := r.Lease(ns, t.ID); t.State == thing.Up && l.Spec.MetaValue(catalog.MetaFailedChecks) != "" {
+	if l, _ := r.Leases().Get(ns, t.ID); t.State == thing.Up && l.Spec.MetaValue(catalog.MetaFailedChecks) != "" {
 		t.State, t.Since, t.Reason = thing.Unhealthy, 0, words.Line(l.Spec.MetaValue(catalog.MetaFailedChecks), maxReason)
 	}
 	if t.State == thing.Up || t.State == thing.Unhealthy {

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // lockState returns the state of a lock that is in use.
@@ -58,7 +59,7 @@ func LockName(r *registry.Replica, ns, key string) string {
 }
 
 // LockNameIn is LockName for the lock of one contender.
-func LockNameIn(id string, spec *registry.Spec) string {
+func LockNameIn(id string, spec *lease.Spec) string {
 	if name := spec.MetaValue(lockname.MetaKey); name != registry.LockName(id) && incident.LockNameOf(id, name) == name {
 		return name
 	}

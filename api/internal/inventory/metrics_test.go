@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/internal/telemetry"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // scrape returns samples such as "service_alive default web 1".
@@ -125,7 +126,7 @@ func TestTroubleNamesNoIDOrOwnerByDefault(t *testing.T) {
 func TestServiceOfDevicesCountsThoseOnline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.apply(&registry.Grant{NS: catalog.RecordNS(w.ns), ID: "anchor", TTL: ttl, Spec: registry.Spec{Service: registry.AnchoredService}})
+		w.apply(&registry.Grant{NS: catalog.RecordNS(w.ns), ID: "anchor", TTL: ttl, Spec: lease.Spec{Service: registry.AnchoredService}})
 		w.play("device till tills; expect instance till; 1m; expire till; 1m")
 		services := w.startServices(t.Context())
 		w.play("device till tills; 1m")

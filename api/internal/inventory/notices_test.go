@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const (
@@ -102,7 +103,7 @@ func TestNoticeStaysWithThoseWhoMaySeeIt(t *testing.T) {
 	w := newWorld(t)
 	w.play("device valve; leave valve") // it was seen, and so is listed
 	hidden := w.command("device", "valve", "", "").(*registry.Grant)
-	hidden.Choice = &registry.Choice{Status: registry.StatusInvisible}
+	hidden.Choice = &registry.Choice{Status: lease.StatusInvisible}
 	w.apply(hidden)
 	w.play("serve a web; critical valve")
 
@@ -118,7 +119,7 @@ func TestNoticeStaysWithThoseWhoMaySeeIt(t *testing.T) {
 func (w *world) checked(id string, checks ...catalog.Check) {
 	service := &catalog.Service{ID: id, Service: "web", Port: 80}
 	spec := service.LeaseSpec("192.0.2.1")
-	spec.Parent = registry.Parent{ID: "agent:db1", Epoch: w.Replica.EpochOf(w.ns, "agent:db1")}
+	spec.Parent = lease.Parent{ID: "agent:db1", Epoch: w.Replica.Leases().EpochOf(w.ns, "agent:db1")}
 
 	w.apply(&registry.Grant{NS: w.ns, ID: id, TTL: ttl, Spec: spec})
 	w.record(catalog.ServicePrefix+id, catalog.Record{Service: service, Checks: checks})
@@ -194,8 +195,8 @@ func TestReasonsNameTheCheckOnce(t *testing.T) {
 	w.play("boot db1")
 	w.checked("a", catalog.Check{ID: "service:a", Status: catalog.Warning, Output: "429"})
 	w.apply(
-		&registry.Grant{NS: w.ns, ID: "b", TTL: ttl, Draining: true, Spec: registry.Spec{Service: "web", Port: 80, Check: registry.CheckResult{Critical: true, Output: "503"}}},
-		&registry.Grant{NS: w.ns, ID: "c", TTL: ttl, Spec: registry.Spec{Service: "web"}},
+		&registry.Grant{NS: w.ns, ID: "b", TTL: ttl, Draining: true, Spec: lease.Spec{Service: "web", Port: 80, Check: lease.CheckResult{Critical: true, Output: "503"}}},
+		&registry.Grant{NS: w.ns, ID: "c", TTL: ttl, Spec: lease.Spec{Service: "web"}},
 	)
 
 	d := w.description(thing.Service, "web")
@@ -208,8 +209,8 @@ func TestReasonsNameTheCheckOnce(t *testing.T) {
 
 func TestDrainedInstanceWithAFailingCheckIsANotice(t *testing.T) {
 	w := newWorld(t)
-	failed := []registry.Pair{{Key: catalog.MetaFailedChecks, Value: "503"}}
-	w.apply(&registry.Grant{NS: w.ns, ID: "a", TTL: ttl, Draining: true, Spec: registry.Spec{Service: "web", Port: 80, Meta: failed}})
+	failed := []lease.Pair{{Key: catalog.MetaFailedChecks, Value: "503"}}
+	w.apply(&registry.Grant{NS: w.ns, ID: "a", TTL: ttl, Draining: true, Spec: lease.Spec{Service: "web", Port: 80, Meta: failed}})
 	w.play("serve b web")
 
 	w.wantNotices(noIncident+"a check of web fails", "service web: the check of a fails: 503")
@@ -219,12 +220,12 @@ func TestConsulCheckWithoutAThingIsInTheVerdict(t *testing.T) {
 	w := newWorld(t)
 	w.play("serve a web")
 	text, _ := json.Marshal(catalog.Record{Checks: []catalog.Check{{ID: "mem", Status: catalog.Warning}}})
-	w.apply(&registry.Grant{NS: catalog.RecordNS(w.ns), ID: catalog.CheckPrefix + "mem", TTL: ttl, Spec: registry.Spec{Address: string(text)}})
+	w.apply(&registry.Grant{NS: catalog.RecordNS(w.ns), ID: catalog.CheckPrefix + "mem", TTL: ttl, Spec: lease.Spec{Address: string(text)}})
 
 	w.wantNotices(noIncident+"the Consul check mem warns", "")
 
 	text, _ = json.Marshal(catalog.Record{OnNode: "ext", Checks: []catalog.Check{{ID: "c1", Name: "ping", Status: catalog.Critical}}})
-	w.apply(&registry.Grant{NS: catalog.RecordNS(w.ns), ID: catalog.NodeKey("ext"), TTL: ttl, Spec: registry.Spec{Address: string(text)}})
+	w.apply(&registry.Grant{NS: catalog.RecordNS(w.ns), ID: catalog.NodeKey("ext"), TTL: ttl, Spec: lease.Spec{Address: string(text)}})
 	w.wantNotices(noIncident+"the Consul check mem warns; the Consul check c1 of the node ext fails", "")
 }
 

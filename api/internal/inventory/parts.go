@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // partNames collects the names of one page of parts from several sorted sources.
@@ -29,7 +30,7 @@ func (p *partNames) stopAt(name string) {
 }
 
 // addLeases adds the ids of the next live leases that match.
-func (p *partNames) addLeases(r *registry.Replica, q registry.Query, isPart func(*registry.Lease) bool) {
+func (p *partNames) addLeases(r *registry.Replica, q registry.Query, isPart func(*lease.Lease) bool) {
 	q.After, q.Limit = p.After, p.Limit
 	found := r.List(q)
 	for i := range found.Leases {
@@ -95,10 +96,10 @@ func missedParts(k key, incidents []*incident.Incident) map[string]*incident.Fai
 func (n *namespace) addPartNames(r *registry.Replica, k key, p *partNames) {
 	switch k.kind {
 	case thing.Service:
-		p.addLeases(r, registry.Query{NS: n.name, Service: k.name}, func(l *registry.Lease) bool { return Serves(l.ID, &l.Spec) })
+		p.addLeases(r, registry.Query{NS: n.name, Service: k.name}, func(l *lease.Lease) bool { return Serves(l.ID, &l.Spec) })
 
 	case thing.Machine:
-		runsThere := func(l *registry.Lease) bool {
+		runsThere := func(l *lease.Lease) bool {
 			kind := incident.KindOf(l.ID, rulesOf(&l.Spec))
 			return kind == thing.Instance || kind == thing.Job
 		}
@@ -125,13 +126,13 @@ func (n *namespace) addPartNames(r *registry.Replica, k key, p *partNames) {
 
 // soleHost returns the meta by which commands and jobs name the host of a machine. It is nil if another agent has the
 // same host name, as in a fleet whose machines are all called raspberrypi.
-func (n *namespace) soleHost(r *registry.Replica, machine string) []registry.Pair {
+func (n *namespace) soleHost(r *registry.Replica, machine string) []lease.Pair {
 	id := catalog.MachineID(machine)
 	spec, _ := r.LatestSpec(n.name, id)
-	host := []registry.Pair{{Key: hostname.MetaKey, Value: spec.MetaValue(hostname.MetaKey)}}
+	host := []lease.Pair{{Key: hostname.MetaKey, Value: spec.MetaValue(hostname.MetaKey)}}
 
 	agents := r.List(registry.Query{NS: n.name, Service: catalog.AgentService, Meta: host, Limit: 2}).Leases
-	if host[0].Value == "" || slices.ContainsFunc(agents, func(l registry.Lease) bool { return l.ID != id }) {
+	if host[0].Value == "" || slices.ContainsFunc(agents, func(l lease.Lease) bool { return l.ID != id }) {
 		return nil
 	}
 	return host

@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // This file has the things of presence: people, devices and rooms.
@@ -31,7 +32,7 @@ func ofOwner(r *registry.Replica, ns, name string) (wire.Thing, bool) {
 	}
 
 	if !o.IsDevice {
-		if t.Count = o.Devices; o.Online && o.Status != registry.StatusOnline {
+		if t.Count = o.Devices; o.Online && o.Status != lease.StatusOnline {
 			t.Reason = o.Status.String()
 		}
 		return t, known
@@ -110,7 +111,7 @@ func (s *Snapshot) countMail(things []wire.Thing, who Caller) {
 			}
 
 			// While a device is online, its own mailbox has a copy of each message to its owner.
-			if own := r.Mailbox(t.NS, t.Name, r.ClusterNow(mono)).Pending; r.EpochOf(t.NS, t.Name) != 0 {
+			if own := r.Mailbox(t.NS, t.Name, r.ClusterNow(mono)).Pending; r.Leases().EpochOf(t.NS, t.Name) != 0 {
 				t.Waiting = max(t.Waiting, own)
 			} else {
 				t.Waiting += own

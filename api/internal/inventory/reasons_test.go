@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func TestReasonAndSinceOfTrouble(t *testing.T) {
@@ -38,7 +39,7 @@ func TestReasonAndSinceOfTrouble(t *testing.T) {
 func (w *world) record(key string, record catalog.Record) {
 	record.ByAgent, record.OnNode = true, "db1"
 	text, _ := json.Marshal(record)
-	w.apply(&registry.Grant{NS: catalog.RecordNS(w.ns), ID: key, TTL: ttl, Spec: registry.Spec{Address: string(text)}})
+	w.apply(&registry.Grant{NS: catalog.RecordNS(w.ns), ID: key, TTL: ttl, Spec: lease.Spec{Address: string(text)}})
 }
 
 func TestDrainsHaveTheirReasons(t *testing.T) {
@@ -104,7 +105,7 @@ func TestMachineWithServicesNamesItsCriticalCheck(t *testing.T) {
 
 func TestDrainDoesNotHideAFailingCheck(t *testing.T) {
 	w := newWorld(t)
-	w.apply(&registry.Grant{NS: w.ns, ID: "a", TTL: ttl, Draining: true, Spec: registry.Spec{Meta: []registry.Pair{{Key: catalog.MetaFailedChecks, Value: "503"}}}})
+	w.apply(&registry.Grant{NS: w.ns, ID: "a", TTL: ttl, Draining: true, Spec: lease.Spec{Meta: []lease.Pair{{Key: catalog.MetaFailedChecks, Value: "503"}}}})
 
 	if got := w.description(thing.Instance, "a").Reason; got != "it takes no new work; its check fails: 503" {
 		t.Errorf("the reason is %q", got)

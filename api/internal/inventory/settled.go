@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // This file finds the services that a deploy has left smaller. Rule 5 withdraws their warnings, because it can only
@@ -93,7 +94,7 @@ func (n *namespace) formerSize(in *incident.Incident, retiredAt map[string]wire.
 // which has no address.
 func (n *namespace) sizeBefore(in *incident.Incident, f *incident.Failure) int {
 	service := in.Subject.Name
-	var spec registry.Spec
+	var spec lease.Spec
 	var known bool
 	var events []registry.Event
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // The next snapshot scans a small catalog again, and reuses the suspects of a large one. The cluster's limit on
@@ -45,7 +46,7 @@ func (n *namespace) scanCatalog() *suspects {
 	s := &suspects{keys: map[string]bool{}}
 	n.read(func(r *registry.Replica) { s.mark, s.revision = r.CensusMark(), r.Revision() })
 
-	n.visitLeases(registry.Query{NS: catalog.RecordNS(n.name)}, func(stored *registry.Lease) {
+	n.visitLeases(registry.Query{NS: catalog.RecordNS(n.name)}, func(stored *lease.Lease) {
 		s.records++
 		s.update(stored.ID, stored)
 	})
@@ -81,7 +82,7 @@ func (n *namespace) follow(s *suspects) bool {
 }
 
 // update takes the record that a key has now, or nil.
-func (s *suspects) update(key string, stored *registry.Lease) {
+func (s *suspects) update(key string, stored *lease.Lease) {
 	if catalog.MayHaveBadCheck(stored) {
 		s.keys[strings.Clone(key)] = true // the key shares the memory of the record
 	} else {

@@ -122,7 +122,7 @@ func verdictOfIncidents(open []*incident.Incident, who Caller) *wire.Verdict {
 
 func (s *Snapshot) countHeld(namespaces []string) (held int) {
 	s.view(func(r *registry.Replica, mono time.Duration) {
-		for _, h := range r.Holds(r.ClusterNow(mono)) {
+		for _, h := range r.Leases().Holds(r.ClusterNow(mono)) {
 			if slices.Contains(namespaces, h.NS) {
 				held += h.Held
 			}

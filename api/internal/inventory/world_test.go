@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const (
@@ -92,10 +93,10 @@ func (w *world) command(verb, id, service, other string) registry.Command {
 	if verb == "kill" || verb == "unlock" {
 		id = contenderID(id, service)
 	}
-	l, _ := w.Replica.Lease(w.ns, id)
-	grant := &registry.Grant{NS: w.ns, ID: id, TTL: ttl, Spec: registry.Spec{Service: service}}
+	l, _ := w.Replica.Leases().Get(w.ns, id)
+	grant := &registry.Grant{NS: w.ns, ID: id, TTL: ttl, Spec: lease.Spec{Service: service}}
 	burials := []registry.Burial{{Epoch: l.Epoch, Seq: l.Seq, AgeMS: uint32(min(ttl, w.Wall-l.RenewedAt))}}
-	parent := func(id string) registry.Parent { return registry.Parent{ID: id, Epoch: w.Replica.EpochOf(w.ns, id)} }
+	parent := func(id string) lease.Parent { return lease.Parent{ID: id, Epoch: w.Replica.Leases().EpochOf(w.ns, id)} }
 
 	switch verb {
 	case "serve": // ID SERVICE [MACHINE]
@@ -104,12 +105,12 @@ func (w *world) command(verb, id, service, other string) registry.Command {
 		}
 	case "work": // ID [SERVICE [HOST]]
 		if other != "" {
-			grant.Spec.Meta = []registry.Pair{{Key: hostname.MetaKey, Value: other}}
+			grant.Spec.Meta = []lease.Pair{{Key: hostname.MetaKey, Value: other}}
 		}
 	case "start":
-		grant.Draining, grant.Spec.Check = true, registry.CheckResult{Critical: true}
+		grant.Draining, grant.Spec.Check = true, lease.CheckResult{Critical: true}
 	case "boot": // MACHINE [HOST]
-		grant.ID, grant.Spec = catalog.MachineID(id), registry.Spec{Service: catalog.AgentService, Meta: []registry.Pair{{Key: hostname.MetaKey, Value: service}}}
+		grant.ID, grant.Spec = catalog.MachineID(id), lease.Spec{Service: catalog.AgentService, Meta: []lease.Pair{{Key: hostname.MetaKey, Value: service}}}
 	case "ping":
 		return &registry.Ping{NS: w.ns, ID: id, TTL: ttl, DefaultTTL: ttl, Service: &service}
 	case "beat": // a ping of an instance with a port
@@ -121,12 +122,12 @@ func (w *world) command(verb, id, service, other string) registry.Command {
 	case "device":
 		grant.Spec.Owner = id
 	case "tab": // ID OWNER
-		grant.Spec = registry.Spec{Owner: service}
+		grant.Spec = lease.Spec{Owner: service}
 	case "join": // ID ROOM TAB
-		tab, _ := w.Replica.Lease(w.ns, other)
+		tab, _ := w.Replica.Leases().Get(w.ns, other)
 		grant.Spec.Owner, grant.Spec.Parent = tab.Spec.Owner, parent(other)
 	case "lock": // NAME HOST
-		grant.ID, grant.Spec = contenderID(id, service), registry.Spec{Meta: []registry.Pair{{Key: lockname.MetaKey, Value: id}}}
+		grant.ID, grant.Spec = contenderID(id, service), lease.Spec{Meta: []lease.Pair{{Key: lockname.MetaKey, Value: id}}}
 		return &registry.Contend{Grant: *grant, Limit: 1}
 	case "expect": // KIND NAME
 		x := wire.Expectation{Subject: wire.Subject{Kind: id, Name: service}, CreatedAt: wire.Time(w.Wall)}
@@ -147,9 +148,9 @@ func (w *world) command(verb, id, service, other string) registry.Command {
 	case "hold":
 		return &registry.Hold{Term: 1, NS: w.ns, Reason: "many", MaxMS: 1 << 40, Burials: burials}
 	case "drain":
-		return &registry.Patch{NS: w.ns, ID: id, Epoch: l.Epoch, State: new(registry.Draining)}
+		return &registry.Patch{NS: w.ns, ID: id, Epoch: l.Epoch, State: new(lease.Draining)}
 	case "critical":
-		return &registry.Patch{NS: w.ns, ID: id, Epoch: l.Epoch, State: new(registry.Draining), Check: &registry.CheckResult{Critical: true}}
+		return &registry.Patch{NS: w.ns, ID: id, Epoch: l.Epoch, State: new(lease.Draining), Check: &lease.CheckResult{Critical: true}}
 	default:
 		w.Fatalf("unknown verb %q", verb)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // completeAddress returns the address for a lease whose holder may have left the host to the node. from
@@ -70,7 +71,7 @@ func (s *Service) completeProxyGrant(from netip.Addr, c *registry.Grant) {
 
 // completeChange returns the address for a patch or a ping, in which nil keeps the lease's value and ""
 // clears the address. It calls current only if the result depends on the lease.
-func (s *Service) completeChange(from netip.Addr, address *string, port *uint16, current func() (registry.Spec, error)) (*string, error) {
+func (s *Service) completeChange(from netip.Addr, address *string, port *uint16, current func() (lease.Spec, error)) (*string, error) {
 	setsPort := port != nil && *port != 0
 
 	switch {
@@ -103,7 +104,7 @@ func (s *Service) completeChange(from netip.Addr, address *string, port *uint16,
 
 // completePatch completes the address of a patch.
 func (s *Service) completePatch(ctx context.Context, from netip.Addr, p *registry.Patch) (err error) {
-	p.Address, err = s.completeChange(from, p.Address, p.Port, func() (registry.Spec, error) {
+	p.Address, err = s.completeChange(from, p.Address, p.Port, func() (lease.Spec, error) {
 		// An empty patch reads the lease in the order of the log. The replica may lack an address
 		// that the previous frame of the same session is about to set.
 		if t, ok := ctx.Value(turnKey{}).(*Turn); ok {
@@ -111,11 +112,11 @@ func (s *Service) completePatch(ctx context.Context, from netip.Addr, p *registr
 		}
 		result, err := s.Node.Do(ctx, &registry.Patch{NS: p.NS, ID: p.ID, Epoch: p.Epoch}, func() {})
 		if err != nil {
-			return registry.Spec{}, err
+			return lease.Spec{}, err
 		}
 
 		if err := s.refusal(&result, p.NS, p.ID, p.Epoch); err != nil {
-			return registry.Spec{}, err
+			return lease.Spec{}, err
 		}
 		return result.Lease.Spec, nil
 	})
@@ -124,7 +125,7 @@ func (s *Service) completePatch(ctx context.Context, from netip.Addr, p *registr
 
 // completePing completes the address of a ping.
 func (s *Service) completePing(ctx context.Context, from netip.Addr, p *registry.Ping) (err error) {
-	p.Address, err = s.completeChange(from, p.Address, p.Port, func() (spec registry.Spec, _ error) {
+	p.Address, err = s.completeChange(from, p.Address, p.Port, func() (spec lease.Spec, _ error) {
 		if err := s.AwaitConsistency(ctx, backend.Leader); err != nil {
 			return spec, err
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // admitDrain checks and completes the state or the check of a patch.
@@ -18,17 +19,17 @@ func (s *Service) admitDrain(ctx context.Context, p *registry.Patch) error {
 	}
 
 	var (
-		l             registry.Lease
+		l             lease.Lease
 		kept, unknown bool
 	)
 	read := func(r *registry.Replica, _ time.Duration) {
-		l, _ = r.Lease(p.NS, p.ID)
+		l, _ = r.Leases().Get(p.NS, p.ID)
 		kept, unknown = r.KeepsDrain(p.NS, p.ID), p.Epoch > r.Revision()
 	}
 
 	// Another node may just have granted the lease, kept its drain, or committed a check. The drain of a
 	// Consul service also rewrites its meta.
-	undoes := p.State != nil && *p.State == registry.Alive
+	undoes := p.State != nil && *p.State == lease.Alive
 	if s.Node.View(read); undoes || unknown || catalog.IsMarked(&l) {
 		if err := s.AwaitConsistency(ctx, backend.Leader); err != nil {
 			return err
@@ -49,10 +50,10 @@ func (s *Service) admitDrain(ctx context.Context, p *registry.Patch) error {
 }
 
 // SetState drains the live lease of an id, or ends its drain. It does nothing if there is none.
-func (s *Service) SetState(ctx context.Context, ns, id string, state registry.LeaseState) error {
+func (s *Service) SetState(ctx context.Context, ns, id string, state lease.State) error {
 	p := &registry.Patch{NS: ns, ID: id, State: &state}
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
-		l, _ := r.Lease(ns, id)
+		l, _ := r.Leases().Get(ns, id)
 		p.Epoch = l.Epoch
 		catalog.CompleteDrain(r, p)
 	})

@@ -85,7 +85,7 @@ func (s *Service) RefusedBeat(ns, id string, b params.Beat, result registry.Beat
 		s.RTTs.Forget(b.Epoch)
 	}
 	if result.Code == core.Ended {
-		if c := s.CertificateOf(b.Epoch); c != nil && c.NS == ns && c.ID == id {
+		if c := s.EndRecordOf(b.Epoch); c != nil && c.NS == ns && c.ID == id {
 			no.Certificate = c
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Join registers a device and its memberships with one command. Each room has its own outcome.
@@ -68,10 +69,10 @@ func (s *Service) admitMembership(ctx context.Context, who access.Caller, f *par
 }
 
 // membershipsOf returns the children of a device that the caller could have registered.
-func (s *Service) membershipsOf(ctx context.Context, who access.Caller, device *registry.Lease) []wire.RegisteredLease {
-	var children []registry.Lease
+func (s *Service) membershipsOf(ctx context.Context, who access.Caller, device *lease.Lease) []wire.RegisteredLease {
+	var children []lease.Lease
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
-		for l := range r.Children(device.Epoch) {
+		for l := range r.Leases().Children(device.Epoch) {
 			if children = append(children, l); len(children) == wire.MaxJoinRooms {
 				break
 			}

@@ -152,7 +152,7 @@ func (s *Service) UpdateLease(ctx context.Context, who access.Caller, from netip
 	}
 	shown := Updated{Lease: render.Lease(result.Lease, result.RemainingMS, s.RTTs.Of(result.Lease.Epoch))}
 	if patch.Person != nil && patch.Person.Written != nil {
-		shown.WrittenMS = result.Lease.WrittenAt()
+		shown.WrittenMS = registry.WrittenAt(result.Lease)
 	}
 	s.Node.View(func(replica *registry.Replica, mono time.Duration) {
 		shown.Flapping = replica.Flapping(ns, id, replica.ClusterNow(mono))
@@ -187,6 +187,6 @@ func (s *Service) endLease(ctx context.Context, cmd registry.Command, ns, id str
 	if err != nil {
 		return nil, err
 	}
-	s.RTTs.Forget(result.Certificate.Epoch)
-	return render.Certificate(result.Certificate), nil
+	s.RTTs.Forget(result.EndRecord.Epoch)
+	return render.Certificate(result.EndRecord), nil
 }

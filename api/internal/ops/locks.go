@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // contend returns the command that makes a grant contend for a lock. The id names its lock, so
@@ -39,7 +40,7 @@ func LockState(turn *registry.Result, ns, id string, epoch uint64) (string, erro
 }
 
 // lockStateOf returns the state of a contender whose grant this node has applied.
-func (s *Service) lockStateOf(l *registry.Lease) (string, error) {
+func (s *Service) lockStateOf(l *lease.Lease) (string, error) {
 	var turn registry.Result
 	s.Node.View(func(replica *registry.Replica, _ time.Duration) { turn = replica.Turn(l.NS, l.ID, l.Epoch) })
 	return LockState(&turn, l.NS, l.ID, l.Epoch)

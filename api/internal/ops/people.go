@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // admitPerson checks the parts of a registration that only a lease with an owner may have.
@@ -29,7 +30,7 @@ func (s *Service) admitPerson(ctx context.Context, who access.Caller, c *registr
 		}
 	}
 	// A new device changes the status of an owner who is away, so it is charged like a choice.
-	if setsStatus || who.HasTicket() && !spec.IsChild() && s.presenceOf(c.NS, spec.Owner).Status == registry.StatusAway {
+	if setsStatus || who.HasTicket() && !spec.IsChild() && s.presenceOf(c.NS, spec.Owner).Status == lease.StatusAway {
 		return s.admitStatus(who)
 	}
 	return nil
@@ -38,7 +39,7 @@ func (s *Service) admitPerson(ctx context.Context, who access.Caller, c *registr
 // admitProfile charges a registration for the events of a new profile, one for each lease of its owner.
 func (s *Service) admitProfile(who access.Caller, c *registry.Grant) error {
 	person := &c.Spec.Person
-	if person.Stamp == (registry.ProfileStamp{}) {
+	if person.Stamp == (lease.ProfileStamp{}) {
 		return nil
 	}
 
@@ -91,7 +92,7 @@ func (s *Service) lacksOwner(ctx context.Context, ns, id string, epoch uint64) (
 		err = s.AwaitConsistency(ctx, backend.Linearizable)
 	}
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
-		l, _ := r.Lease(ns, id)
+		l, _ := r.Leases().Get(ns, id)
 		lacks = epoch > r.Revision() || l.Epoch == epoch && l.Spec.Owner == ""
 	})
 	return lacks, err

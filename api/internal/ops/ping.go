@@ -15,26 +15,27 @@ import (
 	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // PingLease commits a ping, and returns the lease as a read would show it: a wire.Lease, or after
 // a failure and for a paused job a wire.Gone. created is true if the ping made the id alive.
-func (s *Service) PingLease(ctx context.Context, who access.Caller, from netip.Addr, r job.Report) (lease any, created bool, err error) {
+func (s *Service) PingLease(ctx context.Context, who access.Caller, from netip.Addr, r job.Report) (l any, created bool, err error) {
 	r.Plain = r.Timing.IsZero() && !r.AwaitRetry
 	_, result, err := s.ReportRun(ctx, who, from, r)
 	if err != nil {
 		return nil, false, err
 	}
-	if result.Lease == nil && result.Certificate == nil { // the job is down, and this report neither clears that nor counts yet, so no lease has changed
-		result.Certificate = &registry.Certificate{NS: r.Ping.NS, ID: r.Ping.ID, Cause: registry.CauseLeft, Failed: true}
+	if result.Lease == nil && result.EndRecord == nil { // the job is down, and this report neither clears that nor counts yet, so no lease has changed
+		result.EndRecord = &lease.EndRecord{NS: r.Ping.NS, ID: r.Ping.ID, Cause: lease.CauseLeft, Failed: true}
 		s.Node.View(func(replica *registry.Replica, _ time.Duration) {
 			if last, kept := replica.Certificate(r.Ping.NS, r.Ping.ID); kept {
-				result.Certificate = &last
+				result.EndRecord = &last
 			}
 		})
 	}
 	if result.Lease == nil {
-		return render.Gone(result.Certificate), false, nil
+		return render.Gone(result.EndRecord), false, nil
 	}
 	shown := render.Lease(result.Lease, result.RemainingMS, nil)
 	s.Node.View(func(replica *registry.Replica, mono time.Duration) {
@@ -94,7 +95,7 @@ func (s *Service) ChangeJob(ctx context.Context, who access.Caller, ns, id strin
 func (s *Service) refusedPing(c *registry.Ping, result *registry.Result) error {
 	switch result.Code {
 	case core.TooMuchMeta:
-		return problem.Invalid(params.Meta, "the lease would have more than %d pairs of meta: remove some with meta.KEY=", registry.MaxMetaPairs)
+		return problem.Invalid(params.Meta, "the lease would have more than %d pairs of meta: remove some with meta.KEY=", lease.MaxMetaPairs)
 	case core.TooManyJobs:
 		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
 			"a namespace keeps the schedules and runs of at most %d jobs, and a cluster of %d: use rollcall jobs retire for those that are gone", job.MaxJobsPerNS, job.MaxJobs))

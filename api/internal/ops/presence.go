@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // admitGrant checks a registration that is known to be valid.
@@ -101,7 +102,7 @@ func (s *Service) recordOutcome(who access.Caller, c *registry.Grant, outcome re
 		s.Metrics.CountRefusal(problem.Cause(code))
 		return wire.RegisteredLease{ID: c.ID, Code: code}
 	}
-	s.Access.AuditGrant(who, c, &registry.Result{Code: outcome.Code, Lease: &registry.Lease{Epoch: outcome.Current}, ReplacedEpoch: s.replacedBy(outcome.Current, c)}, nil)
+	s.Access.AuditGrant(who, c, &registry.Result{Code: outcome.Code, Lease: &lease.Lease{Epoch: outcome.Current}, ReplacedEpoch: s.replacedBy(outcome.Current, c)}, nil)
 	return wire.RegisteredLease{ID: c.ID, Epoch: outcome.Current, TTLMS: int64(outcome.TTL)}
 }
 
@@ -123,7 +124,7 @@ func (s *Service) Lookup(ns string, asked wire.Lookup, replica *registry.Replica
 	}
 	shown := make(map[string]bool) // else a short request could ask for one large lease a thousand times
 	for _, id := range asked.IDs {
-		if l, alive := replica.Lease(ns, id); alive && !shown[id] {
+		if l, alive := replica.Leases().Get(ns, id); alive && !shown[id] {
 			shown[id] = true
 			found.Leases = append(found.Leases, s.ShowLive(&l, replica, mono))
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -126,7 +127,7 @@ func StaleText(ms uint64) string {
 // revision of this replica has not: the replica has yet to apply its grant.
 func (s *Service) EpochEnded(epoch uint64) (ended bool) {
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
-		_, _, lives := r.Holder(epoch)
+		_, _, lives := r.Leases().Holder(epoch)
 		ended = !lives && epoch <= r.Revision()
 	})
 	return ended
@@ -134,15 +135,15 @@ func (s *Service) EpochEnded(epoch uint64) (ended bool) {
 
 // HolderOf returns the id that holds a live epoch.
 func (s *Service) HolderOf(epoch uint64) (id core.Identity, lives bool) {
-	s.Node.View(func(r *registry.Replica, _ time.Duration) { id.NS, id.ID, lives = r.Holder(epoch) })
+	s.Node.View(func(r *registry.Replica, _ time.Duration) { id.NS, id.ID, lives = r.Leases().Holder(epoch) })
 	return id, lives
 }
 
-// CertificateOf returns the certificate of an epoch that has ended, or nil if it is no
+// EndRecordOf returns the certificate of an epoch that has ended, or nil if it is no
 // longer kept.
-func (s *Service) CertificateOf(epoch uint64) (certificate *registry.Certificate) {
+func (s *Service) EndRecordOf(epoch uint64) (certificate *lease.EndRecord) {
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
-		if c, ok := r.CertificateOf(epoch); ok {
+		if c, ok := r.EndRecordOf(epoch); ok {
 			certificate = &c
 		}
 	})
@@ -169,7 +170,7 @@ func (s *Service) ViewPage(q registry.Query, revision uint64, f func(page *regis
 }
 
 // ShowLive returns a lease with the hints that this node has about it.
-func (s *Service) ShowLive(l *registry.Lease, replica *registry.Replica, mono time.Duration) wire.Lease {
+func (s *Service) ShowLive(l *lease.Lease, replica *registry.Replica, mono time.Duration) wire.Lease {
 	shown := render.Lease(l, replica.Remaining(l.Slot, mono), s.RTTs.Of(l.Epoch))
 	shown.Flapping = replica.Flapping(l.NS, l.ID, replica.ClusterNow(mono))
 	return shown

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // ticketTTL returns the longest TTL of a ticket's leases. It bounds how long a membership outlasts
@@ -63,8 +64,8 @@ func (s *Service) admitRoomMessage(ctx context.Context, who access.Caller, ns, r
 
 func (s *Service) serviceOf(ns, id string) (service string, alive bool) {
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
-		var l registry.Lease
-		l, alive = r.Lease(ns, id)
+		var l lease.Lease
+		l, alive = r.Leases().Get(ns, id)
 		service = l.Spec.Service
 	})
 	return service, alive
@@ -93,11 +94,11 @@ func (s *Service) admitTicketPatch(ctx context.Context, who access.Caller, p *re
 		}
 	}
 	var (
-		l      registry.Lease
+		l      lease.Lease
 		unborn error
 	)
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
-		if l, _ = r.Lease(p.NS, p.ID); p.Epoch > r.Revision() { // it could be granted before the patch is applied
+		if l, _ = r.Leases().Get(p.NS, p.ID); p.Epoch > r.Revision() { // it could be granted before the patch is applied
 			unborn = problem.OfResult(new(r.WhyNotLive(p.NS, p.ID, p.Epoch)), p.NS, p.ID, p.Epoch)
 		}
 	})
@@ -130,7 +131,7 @@ func (s *Service) AdmitRenewal(who access.Caller, ns, id string, epoch uint64) (
 func (s *Service) LapsedMemberships(who access.Caller, epochs ...uint64) (leaves []registry.Command) {
 	var patches []registry.Command
 	var events int // of the patches, whose profile also reaches the owner's other tabs
-	check := func(l *registry.Lease) {
+	check := func(l *lease.Lease) {
 		switch {
 		case !who.OwnsID(l.NS, l.ID), !who.SeesLease(l):
 		case !who.MayJoin(l.Spec.Service):
@@ -143,14 +144,14 @@ func (s *Service) LapsedMemberships(who access.Caller, epochs ...uint64) (leaves
 	}
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
 		for _, epoch := range epochs {
-			ns, id, lives := r.Holder(epoch)
+			ns, id, lives := r.Leases().Holder(epoch)
 			if !lives || !who.OwnsID(ns, id) {
 				continue
 			}
-			l, _ := r.Lease(ns, id)
+			l, _ := r.Leases().Get(ns, id)
 			events = r.OwnerLeases(ns, l.Spec.Owner)
 			check(&l)
-			for child := range r.Children(epoch) {
+			for child := range r.Leases().Children(epoch) {
 				check(&child)
 			}
 		}
@@ -163,7 +164,7 @@ func (s *Service) LapsedMemberships(who access.Caller, epochs ...uint64) (leaves
 
 // profilePatch returns the patch that gives a lease the profile of the caller's ticket, or nil if the
 // lease has that profile or a newer one.
-func profilePatch(who access.Caller, l *registry.Lease) *registry.Patch {
+func profilePatch(who access.Caller, l *lease.Lease) *registry.Patch {
 	profile, stamp := who.Profile()
 	if has := &l.Spec.Person; has.Profile == profile || profile != "" && !stamp.After(has.Stamp) || !l.ByTicket() {
 		return nil

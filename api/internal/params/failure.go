@@ -6,7 +6,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // The names of a failure, as query parameters and as members of a frame.
@@ -44,12 +44,12 @@ func (f *Members) Failure() (failed bool, reason string) {
 func fitReason(text string) string { return strings.TrimSpace(wire.FitReason(text)) }
 
 // check takes the result of a health check, or returns nil.
-func (f *Members) check() (result *registry.CheckResult) {
+func (f *Members) check() (result *lease.CheckResult) {
 	if v, found := f.TakeKind(Check, codec.Object); found {
 		f.nested(Check, v, func(inner *Members) {
 			status, _ := inner.Text("status", IsAnything)
 			output, _ := inner.TakeKind("output", codec.Text)
-			if result = new(registry.CheckResult); status == wire.CheckCritical {
+			if result = new(lease.CheckResult); status == wire.CheckCritical {
 				result.Critical, result.Output = true, fitReason(output.Text)
 			} else if status != wire.CheckPassing {
 				inner.Fail("status", "want critical or passing")

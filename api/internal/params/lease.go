@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func milliseconds(d time.Duration) uint32 { return uint32(d.Milliseconds()) }
@@ -20,8 +21,8 @@ func (f *Members) Grant(limits backend.Limits) *registry.Grant {
 	return f.grantUnder(f.parent(), limits)
 }
 
-func (f *Members) grantUnder(parent registry.Parent, limits backend.Limits) *registry.Grant {
-	cmd := &registry.Grant{Spec: registry.Spec{Parent: parent, OnClose: f.onClose()}}
+func (f *Members) grantUnder(parent lease.Parent, limits backend.Limits) *registry.Grant {
+	cmd := &registry.Grant{Spec: lease.Spec{Parent: parent, OnClose: f.onClose()}}
 	if !cmd.Spec.IsChild() {
 		cmd.TTL = milliseconds(limits.DefaultTTL)
 	}
@@ -85,13 +86,13 @@ func (f *Members) port() (uint16, bool) {
 }
 
 // state takes the state that a holder may ask for.
-func (f *Members) state() (registry.LeaseState, bool) {
+func (f *Members) state() (lease.State, bool) {
 	v, ok := f.TakeKind("state", codec.Text)
 	if !ok {
 		return 0, false
 	}
-	state, known := registry.ParseLeaseState(v.Text)
-	if !known || state != registry.Alive && state != registry.Draining {
+	state, known := lease.ParseState(v.Text)
+	if !known || state != lease.Alive && state != lease.Draining {
 		f.Fail("state", "is %q: want draining or alive", v.Text)
 		return 0, false
 	}
@@ -126,7 +127,7 @@ func (f *Members) appendTexts(dst []string, name string, list []codec.Value, ok 
 }
 
 // meta takes the meta, sorted by key.
-func (f *Members) meta() ([]registry.Pair, bool) {
+func (f *Members) meta() ([]lease.Pair, bool) {
 	v, ok := f.TakeKind("meta", codec.Object)
 	if !ok {
 		return nil, false
@@ -135,15 +136,15 @@ func (f *Members) meta() ([]registry.Pair, bool) {
 		f.Fail("meta", "%d pairs: at most %d", len(v.Members), wire.MaxMetaPairs)
 		return nil, false
 	}
-	pairs := make([]registry.Pair, len(v.Members))
+	pairs := make([]lease.Pair, len(v.Members))
 	for i, m := range v.Members {
 		if complaint := metaComplaint(m); complaint != "" {
 			f.Fail("meta", "%q: %s", m.Name, complaint)
 			return nil, false
 		}
-		pairs[i] = registry.Pair{Key: m.Name, Value: m.Value.Text}
+		pairs[i] = lease.Pair{Key: m.Name, Value: m.Value.Text}
 	}
-	slices.SortFunc(pairs, func(a, b registry.Pair) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortFunc(pairs, func(a, b lease.Pair) int { return strings.Compare(a.Key, b.Key) })
 	return pairs, true
 }
 

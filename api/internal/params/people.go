@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Names of members and parameters.
@@ -54,7 +55,7 @@ func (f *Members) person() *registry.PersonPatch {
 
 func (f *Members) choice() *registry.Choice {
 	name, _ := f.Text("status", IsAnything)
-	status, known := registry.ParseStatus(name)
+	status, known := lease.ParseStatus(name)
 	if !known {
 		f.Fail("status", "want online, away, busy or invisible")
 	}

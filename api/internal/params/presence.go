@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // nested reads the members of an object inside the body. Their problem becomes one of that name.
@@ -25,16 +26,16 @@ func (f *Members) nested(name string, v codec.Value, read func(*Members)) {
 	}
 }
 
-func (f *Members) parent() (p registry.Parent) {
+func (f *Members) parent() (p lease.Parent) {
 	if v, ok := f.Take(Parent); ok {
 		f.nested(Parent, v, func(inner *Members) { p.ID, p.Epoch = inner.LeaseID(ID), inner.Epoch() })
 	}
 	return p
 }
 
-func (f *Members) onClose() registry.OnClose {
+func (f *Members) onClose() lease.OnClose {
 	grace, leaves := f.integer("leave_on_close_ms", 0, uint64(wire.MaxCloseGrace.Milliseconds()))
-	return registry.OnClose{Leaves: leaves, GraceMS: uint32(grace)}
+	return lease.OnClose{Leaves: leaves, GraceMS: uint32(grace)}
 }
 
 // Grants takes the members of a wire.Registrations.
@@ -76,7 +77,7 @@ func (f *Members) Rooms() (rooms []*Members) {
 // Membership takes the members of one of Rooms. The device has no epoch yet by which a check could
 // look up its owner, so the grant names that owner.
 func (f *Members) Membership(device *registry.Grant, limits backend.Limits) *registry.Grant {
-	c := f.grantUnder(registry.Parent{ID: device.ID, Epoch: wire.Unknown}, limits)
+	c := f.grantUnder(lease.Parent{ID: device.ID, Epoch: wire.Unknown}, limits)
 	suffix, _ := f.Text("suffix", func(suffix string) string { return IsID(device.ID + suffix) })
 	f.Require("suffix", suffix != "")
 	c.NS, c.ID, c.IfAbsent, c.Spec.Owner = device.NS, device.ID+suffix, true, cmp.Or(c.Spec.Owner, device.Spec.Owner)
@@ -84,7 +85,7 @@ func (f *Members) Membership(device *registry.Grant, limits backend.Limits) *reg
 }
 
 // metaMerge takes the member merge_meta, in which null removes a key.
-func (f *Members) metaMerge() *registry.MetaMerge {
+func (f *Members) metaMerge() *lease.MetaMerge {
 	const name = "merge_meta"
 	v, ok := f.TakeKind(name, codec.Object)
 	if !ok {
@@ -94,12 +95,12 @@ func (f *Members) metaMerge() *registry.MetaMerge {
 		f.Fail(name, "%d keys: at most %d", len(v.Members), 2*wire.MaxMetaPairs)
 		return nil
 	}
-	merge := new(registry.MetaMerge)
+	merge := new(lease.MetaMerge)
 	for _, m := range v.Members {
 		if m.Value.Kind == codec.Null {
 			merge.Remove, m.Value.Kind = append(merge.Remove, m.Name), codec.Text
 		} else {
-			merge.Set = append(merge.Set, registry.Pair{Key: m.Name, Value: m.Value.Text})
+			merge.Set = append(merge.Set, lease.Pair{Key: m.Name, Value: m.Value.Text})
 		}
 		if complaint := metaComplaint(m); complaint != "" {
 			f.Fail(name, "%q: %s", m.Name, complaint)

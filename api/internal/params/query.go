@@ -14,7 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Names of query parameters.
@@ -216,7 +216,7 @@ func (q *Query) Tags() []string {
 }
 
 // Meta returns the pairs of meta.K=V that a lease must have, sorted by key.
-func (q *Query) Meta() (pairs []registry.Pair) {
+func (q *Query) Meta() (pairs []lease.Pair) {
 	for name, given := range q.Values {
 		key, ok := strings.CutPrefix(name, Meta)
 		if !ok {
@@ -225,22 +225,22 @@ func (q *Query) Meta() (pairs []registry.Pair) {
 		if isMetaKey(key) != "" || isMetaValue(given[0]) != "" {
 			q.Fail(name, "%s: want a key of 1 to %d and a value of at most %d bytes of UTF-8", problem.Quote(name), wire.MaxMetaKey, wire.MaxMetaValue)
 		}
-		pairs = append(pairs, registry.Pair{Key: key, Value: given[0]})
+		pairs = append(pairs, lease.Pair{Key: key, Value: given[0]})
 	}
 	if len(pairs) > wire.MaxMetaPairs {
 		q.Fail(Meta, "%d pairs of meta: at most %d", len(pairs), wire.MaxMetaPairs)
 	}
-	slices.SortFunc(pairs, func(a, b registry.Pair) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortFunc(pairs, func(a, b lease.Pair) int { return strings.Compare(a.Key, b.Key) })
 	return pairs
 }
 
 // States returns the states to list, sorted, each once. One parameter may name several,
 // separated by commas.
-func (q *Query) States() (states []registry.LeaseState) {
+func (q *Query) States() (states []lease.State) {
 	for _, list := range q.Values[State] {
 		for name := range strings.SplitSeq(list, ",") {
-			state, ok := registry.ParseLeaseState(name)
-			if !ok || state > registry.Held {
+			state, ok := lease.ParseState(name)
+			if !ok || state > lease.Held {
 				q.Fail(State, "state %s: want alive, draining or held", problem.Quote(name))
 			}
 			states = append(states, state)

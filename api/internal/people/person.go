@@ -8,13 +8,14 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // flagPrefix begins the tag that makes a lease a flag instead of a membership.
 const flagPrefix = "flag:"
 
 // IsFlag reports whether a lease is a person's flag in a room, such as "typing".
-func IsFlag(spec *registry.Spec) bool {
+func IsFlag(spec *lease.Spec) bool {
 	return spec.Owner != "" && spec.Service != "" && slices.ContainsFunc(spec.Tags, IsFlagTag)
 }
 
@@ -31,9 +32,9 @@ type person struct {
 }
 
 // merge returns the person who has these leases, or nil if none of them is a membership.
-func merge(leases []registry.Lease) *person {
+func merge(leases []lease.Lease) *person {
 	p := new(person)
-	memberships := slices.DeleteFunc(leases, func(l registry.Lease) bool {
+	memberships := slices.DeleteFunc(leases, func(l lease.Lease) bool {
 		for _, tag := range l.Spec.Tags {
 			if name, isFlag := strings.CutPrefix(tag, flagPrefix); isFlag {
 				p.flags = append(p.flags, name)
@@ -47,7 +48,7 @@ func merge(leases []registry.Lease) *person {
 	}
 	slices.Sort(p.flags)
 	p.flags, p.meta = slices.Compact(p.flags), registry.MergeMeta(memberships)
-	slices.SortFunc(memberships, func(a, b registry.Lease) int { return cmp.Compare(a.Revision, b.Revision) })
+	slices.SortFunc(memberships, func(a, b lease.Lease) int { return cmp.Compare(a.Revision, b.Revision) })
 	for i := range memberships {
 		spec := &memberships[i].Spec
 		p.owner, p.status, p.profile = spec.Owner, render.Status(spec.Person.Status, true), cmp.Or(spec.Person.Profile, p.profile)
@@ -90,7 +91,7 @@ func diff(from, to *person) change {
 		c.Flags = new(append([]string{}, to.flags...))
 	}
 	if from.status != to.status {
-		c.Status = cmp.Or(to.status, registry.StatusOnline.String())
+		c.Status = cmp.Or(to.status, lease.StatusOnline.String())
 	}
 	if from.profile != to.profile {
 		c.Profile = new(render.Profile(to.profile))

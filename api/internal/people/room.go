@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -135,7 +136,7 @@ func (r *room) nextRoster() (next *roster, upTo uint64, err error) {
 	changes := make(map[string]*person)
 	announce := r.latest == unknown
 	if announce {
-		r.visit("", func(l *registry.Lease) { changes[l.Spec.Owner] = nil })
+		r.visit("", func(l *lease.Lease) { changes[l.Spec.Owner] = nil })
 	}
 	var present uint64
 	r.node.View(func(replica *registry.Replica, _ time.Duration) { present = replica.Revision() })
@@ -145,7 +146,7 @@ func (r *room) nextRoster() (next *roster, upTo uint64, err error) {
 			return nil, 0, err
 		}
 		for _, e := range events {
-			for _, l := range [...]*registry.Lease{e.Before, e.Lease} {
+			for _, l := range [...]*lease.Lease{e.Before, e.Lease} {
 				if l != nil && l.IsPersonal() {
 					changes[l.Spec.Owner] = nil
 					// A new member waits for a revision that includes it, also if it is only a second tab.
@@ -158,8 +159,8 @@ func (r *room) nextRoster() (next *roster, upTo uint64, err error) {
 		if r.failed() {
 			return nil, 0, watch.ErrClosed
 		}
-		var leases []registry.Lease
-		r.visit(owner, func(l *registry.Lease) { leases = append(leases, *l) })
+		var leases []lease.Lease
+		r.visit(owner, func(l *lease.Lease) { leases = append(leases, *l) })
 		changes[owner] = merge(leases)
 	}
 	if next, differs := r.latest.with(changes, upTo); differs || announce {
@@ -169,7 +170,7 @@ func (r *room) nextRoster() (next *roster, upTo uint64, err error) {
 }
 
 // visit calls f with the leases of an owner in the room, or with all for "". It locks the replica for one page at a time.
-func (r *room) visit(owner string, f func(*registry.Lease)) {
+func (r *room) visit(owner string, f func(*lease.Lease)) {
 	for page := (registry.Page{More: true}); page.More && !r.failed(); {
 		q := registry.Query{NS: r.ns, Service: r.service, Owner: owner, Personal: true, After: page.Next, Limit: wire.MaxLimit}
 		r.node.View(func(replica *registry.Replica, _ time.Duration) { page = replica.List(q) })

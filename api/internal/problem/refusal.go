@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Refusal is the reason why the state machine refused a command or a heartbeat.
@@ -16,8 +17,8 @@ type Refusal struct {
 	NS, ID      string
 	Epoch       uint64 // that was named, 0 where none was
 	Current     uint64 // the epoch that lives, or the seq last accepted
-	Certificate *registry.Certificate
-	holder      *registry.Lease
+	Certificate *lease.EndRecord
+	holder      *lease.Lease
 	remainingMS int64 // of the holder
 }
 
@@ -28,7 +29,7 @@ func OfResult(result *registry.Result, ns, id string, epoch uint64) error {
 	}
 	r := Refusal{
 		Code: result.Code, NS: ns, ID: id, Epoch: epoch, Current: result.CurrentEpoch,
-		Certificate: result.Certificate, holder: result.Lease, remainingMS: result.RemainingMS,
+		Certificate: result.EndRecord, holder: result.Lease, remainingMS: result.RemainingMS,
 	}
 	return r.Err()
 }
@@ -73,7 +74,7 @@ func (r *Refusal) Err() error {
 		detail := fmt.Sprintf("the owner of %q has too many leases (owner-leases, for tickets) or %d devices: end some of them", r.ID, registry.MaxDevices)
 		return WithSubcode(wire.SubcodeOwnerLeases, wire.NewProblem(wire.CodeQuotaExceeded, detail))
 	case core.TooMuchMeta:
-		return Invalid("merge_meta", "merge_meta: the lease would have more than %d pairs: remove some with null", registry.MaxMetaPairs)
+		return Invalid("merge_meta", "merge_meta: the lease would have more than %d pairs: remove some with null", lease.MaxMetaPairs)
 	case core.Busy:
 		return fmt.Errorf("%w: too many messages, statuses or bans are being written at once", backend.ErrOverloaded)
 	case core.BeyondEnd:

@@ -8,7 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // AppendGrant appends the JSON of an answer to a registration; neither ids nor
@@ -136,7 +136,7 @@ func appendTags(dst []byte, tags []string) []byte {
 }
 
 // appendMeta appends pairs as an object with sorted, unique names, as a map is encoded.
-func appendMeta(dst []byte, pairs []registry.Pair) []byte {
+func appendMeta(dst []byte, pairs []lease.Pair) []byte {
 	for i := 1; i < len(pairs); i++ {
 		if strings.Compare(pairs[i-1].Key, pairs[i].Key) >= 0 {
 			return appendAny(dst, metaMap(pairs))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 var eventBuffers = sync.Pool{New: func() any { return new([]byte) }}
@@ -27,9 +28,9 @@ func EncodeEvent(e *registry.Event) []byte {
 		b = l.appendShown(append(b, `,"lease":`...), leaseColumns, &e.Lease.Spec)
 		l.Release()
 	}
-	if e.Certificate != nil {
-		spec, _ := e.Certificate.Spec()
-		shown := mapCertificate(e.Certificate, &spec)
+	if e.EndRecord != nil {
+		spec, _ := e.EndRecord.Spec()
+		shown := mapCertificate(e.EndRecord, &spec)
 		b = appendCertificate(append(b, `,"certificate":`...), &shown, &spec)
 	}
 	if l := cmp.Or(e.Lease, e.Before); l != nil {
@@ -41,8 +42,8 @@ func EncodeEvent(e *registry.Event) []byte {
 	return bytes.Clone(*buffer)
 }
 
-// appendCertificate appends c with the tags and meta of spec.
-func appendCertificate(b []byte, c *wire.Certificate, spec *registry.Spec) []byte {
+// AppendEndRecord appends c with the tags and meta of spec.
+func appendCertificate(b []byte, c *wire.Certificate, spec *lease.Spec) []byte {
 	b = appendIdentity(append(b, '{'), c.NS, c.ID, c.Service, c.Epoch)
 	b = appendText(b, `,"cause":`, c.Cause)
 	b = appendTime(append(b, `,"at":`...), int64(c.At))

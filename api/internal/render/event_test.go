@@ -9,15 +9,16 @@ import (
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
-// Every field is drawn, so this fails if wire.Certificate gets one that appendCertificate lacks.
+// Every field is drawn, so this fails if wire.Certificate gets one that AppendEndRecord lacks.
 func TestAppendedCertificatesAreJSON(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := rapid.Make[wire.Certificate]().Draw(t, "certificate")
-		var spec registry.Spec
+		var spec lease.Spec
 		if c.Tags, c.Meta = nil, nil; rapid.Bool().Draw(t, "details") {
-			spec.Tags, spec.Meta = odd, []registry.Pair{{Key: "a", Value: `"`}, {Key: "b"}}
+			spec.Tags, spec.Meta = odd, []lease.Pair{{Key: "a", Value: `"`}, {Key: "b"}}
 			c.Tags, c.Meta = &spec.Tags, new(metaMap(spec.Meta))
 		}
 		c.At, c.LastRenewedAt = c.At%(1<<45), c.LastRenewedAt%(1<<45)
@@ -32,8 +33,8 @@ func TestEncodedEndsAreJSON(t *testing.T) {
 	for _, owner := range []string{"", "ann"} {
 		e := &registry.Event{
 			Revision: 9, Type: registry.EventExpired, NS: "ns", ID: "a", Service: "web", Epoch: 4, At: 1_795_000_000_123,
-			Before: &registry.Lease{Spec: registry.Spec{Owner: owner}}, OwnerFirst: owner != "", OwnerLast: owner != "",
-			Certificate: &registry.Certificate{NS: "ns", ID: "a", Cause: registry.CauseExpired},
+			Before: &lease.Lease{Spec: lease.Spec{Owner: owner}}, OwnerFirst: owner != "", OwnerLast: owner != "",
+			EndRecord: &lease.EndRecord{NS: "ns", ID: "a", Cause: lease.CauseExpired},
 		}
 		want, err := codec.EncodeJSONValue(Event(e))
 		if got := EncodeEvent(e); err != nil || !bytes.Equal(got, want) {
@@ -43,20 +44,20 @@ func TestEncodedEndsAreJSON(t *testing.T) {
 }
 
 func memberEvent() *registry.Event {
-	spec := registry.Spec{
-		Service: "lobby", Owner: "ann", Parent: registry.Parent{ID: "d", Epoch: 8}, Meta: []registry.Pair{{Key: "name", Value: `"Ann" <`}},
+	spec := lease.Spec{
+		Service: "lobby", Owner: "ann", Parent: lease.Parent{ID: "d", Epoch: 8}, Meta: []lease.Pair{{Key: "name", Value: `"Ann" <`}},
 	}
 	return &registry.Event{
 		Revision: 9, Type: registry.EventRegistered, NS: "ns", ID: "d.1", Service: "lobby", Epoch: 9, At: 1_795_000_000_123,
-		Lease: &registry.Lease{NS: "ns", ID: "d.1", Epoch: 9, TTL: 30_000, GrantedAt: 1_795_000_000_000, RenewedAt: 1_795_000_000_100, Spec: spec},
+		Lease: &lease.Lease{NS: "ns", ID: "d.1", Epoch: 9, TTL: 30_000, GrantedAt: 1_795_000_000_000, RenewedAt: 1_795_000_000_100, Spec: spec},
 	}
 }
 
 func TestEncodedChangesAreJSON(t *testing.T) {
 	takeover := memberEvent()
-	takeover.Before, takeover.Certificate = &registry.Lease{Spec: registry.Spec{Owner: "bob"}}, &registry.Certificate{Cause: registry.CauseReplaced}
+	takeover.Before, takeover.EndRecord = &lease.Lease{Spec: lease.Spec{Owner: "bob"}}, &lease.EndRecord{Cause: lease.CauseReplaced}
 	takeover.Lease.Spec.Tags, takeover.Lease.Spec.Person.Profile = odd, `{"a":1}`
-	for _, e := range []*registry.Event{memberEvent(), takeover, {Lease: new(registry.Lease)}, {}} {
+	for _, e := range []*registry.Event{memberEvent(), takeover, {Lease: new(lease.Lease)}, {}} {
 		got := EncodeEvent(e)
 		if want, err := codec.EncodeJSONValue(Event(e)); err != nil || !bytes.Equal(got, want) {
 			t.Errorf("got  %s\nwant %s (%v)", got, want, err)

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -18,7 +19,7 @@ const heartbeatEvery = 3
 
 // Lease returns a live lease for clients. remaining is the time left by this node's
 // lease clock in milliseconds, negative past the TTL.
-func Lease(l *registry.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
+func Lease(l *lease.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
 	shown := mapLease(l, remaining, rtt)
 	shown.Tags, shown.Meta = append([]string{}, l.Spec.Tags...), metaMap(l.Spec.Meta) // [] rather than null
 	shown.Profile = Profile(l.Spec.Person.Profile)
@@ -27,7 +28,7 @@ func Lease(l *registry.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
 
 // mapLease is Lease without allocations: it shares Tags with l and leaves out Meta and Profile. It is
 // the only list of the fields of a lease; every encoding follows from it and from wire.Lease.
-func mapLease(l *registry.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
+func mapLease(l *lease.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
 	return wire.Lease{
 		NS:          l.NS,
 		ID:          l.ID,
@@ -37,7 +38,7 @@ func mapLease(l *registry.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
 		Tags:        l.Spec.Tags,
 		State:       l.State.String(),
 		HeldReason:  l.HeldReason,
-		WasDraining: l.Resumes == registry.Draining,
+		WasDraining: l.Resumes == lease.Draining,
 		Epoch:       l.Epoch,
 		Seq:         l.Seq,
 		TTLMS:       int64(l.TTL),
@@ -60,8 +61,8 @@ func mapLease(l *registry.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
 }
 
 // Status returns the name of a status, or "" for online. A room does not learn who is invisible to followers.
-func Status(s registry.Status, inRoom bool) string {
-	if s == registry.StatusOnline || s == registry.StatusInvisible && inRoom {
+func Status(s lease.Status, inRoom bool) string {
+	if s == lease.StatusOnline || s == lease.StatusInvisible && inRoom {
 		return ""
 	}
 	return s.String()
@@ -78,14 +79,14 @@ func Profile(text string) map[string]any {
 }
 
 // Check returns the critical check of a lease, or nil.
-func Check(spec *registry.Spec) *wire.Check {
+func Check(spec *lease.Spec) *wire.Check {
 	if !spec.Check.Critical {
 		return nil
 	}
 	return &wire.Check{Status: wire.CheckCritical, Output: spec.Check.Output}
 }
 
-func parent(spec *registry.Spec) *wire.Parent {
+func parent(spec *lease.Spec) *wire.Parent {
 	if !spec.IsChild() {
 		return nil
 	}
@@ -97,7 +98,7 @@ func Presence(owner string, p registry.Presence) wire.Presence {
 	return wire.Presence{Owner: owner, Online: p.Online, LastSeen: wire.Time(p.LastSeen), Status: Status(p.Status, false)}
 }
 
-func metaMap(pairs []registry.Pair) map[string]string {
+func metaMap(pairs []lease.Pair) map[string]string {
 	meta := make(map[string]string, len(pairs))
 	for _, p := range pairs {
 		meta[p.Key] = p.Value
@@ -106,7 +107,7 @@ func metaMap(pairs []registry.Pair) map[string]string {
 }
 
 // Certificate returns the end record of a lease, nil for nil.
-func Certificate(c *registry.Certificate) *wire.Certificate {
+func Certificate(c *lease.EndRecord) *wire.Certificate {
 	if c == nil {
 		return nil
 	}
@@ -122,7 +123,7 @@ func Certificate(c *registry.Certificate) *wire.Certificate {
 }
 
 // mapCertificate is Certificate without Tags and Meta. spec is zero if it is not known.
-func mapCertificate(c *registry.Certificate, spec *registry.Spec) wire.Certificate {
+func mapCertificate(c *lease.EndRecord, spec *lease.Spec) wire.Certificate {
 	return wire.Certificate{
 		NS:               c.NS,
 		ID:               c.ID,
@@ -131,7 +132,7 @@ func mapCertificate(c *registry.Certificate, spec *registry.Spec) wire.Certifica
 		Cause:            c.Cause.String(),
 		At:               wire.Time(c.At),
 		Revision:         c.Revision,
-		Judge:            c.Judge,
+		Judge:            c.Leader,
 		Term:             c.Term,
 		LastSeq:          c.LastSeq,
 		LastRenewalAgeMS: c.LastRenewalAgeMS,
@@ -139,7 +140,7 @@ func mapCertificate(c *registry.Certificate, spec *registry.Spec) wire.Certifica
 		TTLMS:            int64(c.TTL),
 		OverdueMS:        c.OverdueMS,
 		Missed:           c.Missed,
-		JudgeStallMS:     uint64(c.JudgeStallMS),
+		JudgeStallMS:     uint64(c.LeaderStallMS),
 		EvictedBy:        c.EvictedBy,
 		WithParent:       c.WithParent,
 		Failed:           c.Failed,
@@ -155,7 +156,7 @@ func mapCertificate(c *registry.Certificate, spec *registry.Spec) wire.Certifica
 }
 
 // Gone returns what the certificate says about an id that is not alive.
-func Gone(c *registry.Certificate) wire.Gone {
+func Gone(c *lease.EndRecord) wire.Gone {
 	return wire.Gone{
 		NS:          c.NS,
 		ID:          c.ID,
@@ -197,7 +198,7 @@ func Event(e *registry.Event) wire.Event {
 		Service:     e.Service,
 		Epoch:       e.Epoch,
 		At:          wire.Time(e.At),
-		Certificate: Certificate(e.Certificate),
+		Certificate: Certificate(e.EndRecord),
 		OwnerFirst:  e.OwnerFirst,
 		OwnerLast:   e.OwnerLast,
 	}
@@ -219,8 +220,8 @@ func Watched(e *watch.Event) wire.Event {
 
 // remainingAt returns how many milliseconds of its TTL a lease had left at a wall-clock
 // time, 0 past its TTL. The result is the same on every node.
-func remainingAt(l *registry.Lease, at int64) int64 {
-	if l.State == registry.Held {
+func remainingAt(l *lease.Lease, at int64) int64 {
+	if l.State == lease.Held {
 		return 0
 	}
 	return max(0, int64(l.TTL)-max(0, at-l.RenewedAt))

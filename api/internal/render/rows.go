@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/rtt"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // leaseColumn is a field of wire.Lease.
@@ -53,7 +54,7 @@ type Rows struct {
 	List []registry.Row
 
 	// The row that AppendJSON is writing.
-	lease    registry.Lease
+	lease    lease.Lease
 	shown    wire.Lease
 	value    reflect.Value // of shown
 	pointers []any         // to the fields of shown
@@ -77,7 +78,7 @@ func (l *Rows) Release() {
 	clear(l.List)
 	clear(tags)
 	clear(meta)
-	l.List, l.shown, l.lease = l.List[:0], wire.Lease{}, registry.Lease{Spec: registry.Spec{Tags: tags, Meta: meta}}
+	l.List, l.shown, l.lease = l.List[:0], wire.Lease{}, lease.Lease{Spec: lease.Spec{Tags: tags, Meta: meta}}
 	rowSets.Put(l)
 }
 
@@ -139,7 +140,7 @@ func (l *Rows) extraSize(row *registry.Row) int {
 }
 
 // SpecSize returns the size in JSON of the texts of a lease.
-func SpecSize(spec *registry.Spec) int {
+func SpecSize(spec *lease.Spec) int {
 	size := codec.TextSize(spec.Address) + codec.TextSize(spec.Service) + codec.TextSize(spec.Owner) + len(spec.Person.Profile)
 	for _, tag := range spec.Tags {
 		size += codec.TextSize(tag) + len(`"",`)
@@ -165,7 +166,7 @@ func (l *Rows) AppendJSON(dst []byte, fields []string, rtts *rtt.Hints) []byte {
 }
 
 // appendShown appends l.shown, with the meta and profile of spec.
-func (l *Rows) appendShown(dst []byte, columns []leaseColumn, spec *registry.Spec) []byte {
+func (l *Rows) appendShown(dst []byte, columns []leaseColumn, spec *lease.Spec) []byte {
 	start := len(dst)
 	for j := range columns {
 		if c, profile := &columns[j], spec.Person.Profile; profile != "" && c.name == "profile" {
@@ -179,7 +180,7 @@ func (l *Rows) appendShown(dst []byte, columns []leaseColumn, spec *registry.Spe
 }
 
 // appendField appends a field of l.shown. A type without a case takes the slow path.
-func (l *Rows) appendField(dst []byte, field any, spec *registry.Spec) []byte {
+func (l *Rows) appendField(dst []byte, field any, spec *lease.Spec) []byte {
 	switch v := field.(type) {
 	case *string:
 		return AppendString(dst, *v)

@@ -8,18 +8,18 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // A field that is added to wire.Lease and forgotten in mapLease would always be empty.
 func TestEveryFieldOfALeaseIsMapped(t *testing.T) {
-	l := registry.Lease{
-		NS: "ns", ID: "id", State: registry.Held, HeldReason: "many", Resumes: registry.Draining, Epoch: 1, Seq: 1, TTL: 1,
+	l := lease.Lease{
+		NS: "ns", ID: "id", State: lease.Held, HeldReason: "many", Resumes: lease.Draining, Epoch: 1, Seq: 1, TTL: 1,
 		GrantedAt: 1, RenewedAt: 1, Renewals: 1, Missed: 1, Revision: 1,
-		Spec: registry.Spec{
-			Service: "web", Address: "a", Port: 1, Tags: []string{"t"}, Owner: "ann", Parent: registry.Parent{ID: "p", Epoch: 1},
-			Check: registry.CheckResult{Critical: true}, Pinged: true, Contends: true,
-			Person: registry.Person{Status: registry.StatusBusy, Idle: true, Profile: `{"name":"Ann"}`},
+		Spec: lease.Spec{
+			Service: "web", Address: "a", Port: 1, Tags: []string{"t"}, Owner: "ann", Parent: lease.Parent{ID: "p", Epoch: 1},
+			Check: lease.CheckResult{Critical: true}, Pinged: true, Contends: true,
+			Person: lease.Person{Status: lease.StatusBusy, Idle: true, Profile: `{"name":"Ann"}`},
 		},
 	}
 	timely, late := reflect.ValueOf(Lease(&l, 1, &wire.RTT{})), reflect.ValueOf(Lease(&l, -1, nil))

@@ -29,6 +29,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // holdAll puts every lease on hold, as the leader does when many fall silent at once.
@@ -158,7 +159,7 @@ func (m *pagesModel) id(t *rapid.T) string {
 
 func (m *pagesModel) Grant(t *rapid.T) {
 	id := m.id(t)
-	g := &registry.Grant{NS: "default", ID: id, TTL: 1000, Spec: registry.Spec{Service: rapid.SampledFrom([]string{"web", "db"}).Draw(t, "service")}}
+	g := &registry.Grant{NS: "default", ID: id, TTL: 1000, Spec: lease.Spec{Service: rapid.SampledFrom([]string{"web", "db"}).Draw(t, "service")}}
 	m.epochs[id] = m.Apply(g).Results[0].Lease.Epoch
 }
 
@@ -170,7 +171,7 @@ func (m *pagesModel) Renew(t *rapid.T) {
 
 func (m *pagesModel) Drain(t *rapid.T) {
 	id := m.id(t)
-	m.Apply(&registry.Patch{NS: "default", ID: id, Epoch: m.epochs[id], State: new(registry.Draining)})
+	m.Apply(&registry.Patch{NS: "default", ID: id, Epoch: m.epochs[id], State: new(lease.Draining)})
 }
 
 func (m *pagesModel) Leave(t *rapid.T) {
@@ -350,13 +351,13 @@ func drawText(t *rapid.T, label string) string {
 	return rapid.OneOf(rapid.SampledFrom(odd), rapid.String()).Draw(t, label)
 }
 
-func drawSpec(t *rapid.T) registry.Spec {
-	spec := registry.Spec{Service: "web", Address: drawText(t, "address"), Port: uint16(rapid.IntRange(0, math.MaxUint16).Draw(t, "port"))}
+func drawSpec(t *rapid.T) lease.Spec {
+	spec := lease.Spec{Service: "web", Address: drawText(t, "address"), Port: uint16(rapid.IntRange(0, math.MaxUint16).Draw(t, "port"))}
 	for range rapid.IntRange(0, 3).Draw(t, "tags") {
 		spec.Tags = append(spec.Tags, drawText(t, "tag"))
 	}
 	for range rapid.IntRange(0, 3).Draw(t, "pairs") {
-		spec.Meta = append(spec.Meta, registry.Pair{Key: drawText(t, "key"), Value: drawText(t, "value")})
+		spec.Meta = append(spec.Meta, lease.Pair{Key: drawText(t, "key"), Value: drawText(t, "value")})
 	}
 	return spec
 }
@@ -384,7 +385,7 @@ func TestRowsAreWrittenAsLeases(t *testing.T) {
 			n.Wall += rapid.Int64Range(0, 5000).Draw(t, "later")
 			n.Apply(&registry.Renew{Beats: registry.Beats(nil).Append(l.Epoch, rapid.Uint64Range(1, 1_000_000).Draw(t, "seq"))})
 			if rapid.Bool().Draw(t, "drains") {
-				n.Apply(&registry.Patch{NS: ns, ID: id, Epoch: l.Epoch, State: new(registry.Draining)})
+				n.Apply(&registry.Patch{NS: ns, ID: id, Epoch: l.Epoch, State: new(lease.Draining)})
 			}
 			if rapid.Bool().Draw(t, "measured") {
 				s.RTTs.Add(l.NS, l.Epoch, rapid.Float64Range(0, math.MaxFloat32).Draw(t, "rtt"))

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // GetDrains lists the kept drains.
@@ -42,8 +43,8 @@ func (s *Incidents) PutDrain(ctx context.Context, r *exchange.Request) (exchange
 		return exchange.Response{}, err
 	}
 
-	var l registry.Lease
-	s.Node.View(func(replica *registry.Replica, _ time.Duration) { l, _ = replica.Lease(r.NS, r.ID) })
+	var l lease.Lease
+	s.Node.View(func(replica *registry.Replica, _ time.Duration) { l, _ = replica.Leases().Get(r.NS, r.ID) })
 	if !l.Spec.ObeysKeptDrain(core.LatestRules) {
 		return exchange.Response{}, problem.Invalid("id", "%s is a job or contends for a lock, so it gets no traffic: pause the job, or stop the program", r.ID)
 	}
@@ -51,7 +52,7 @@ func (s *Incidents) PutDrain(ctx context.Context, r *exchange.Request) (exchange
 	d := wire.Drain{ID: r.ID, CreatedAt: s.now(), Author: authorOf(r, author), Reason: reason}
 	err := s.commit(ctx, ledger.KeepDrain(r.NS, r.ID, &d), "kept drains")
 	if r.Audit("drain_keep", err, "ns", r.NS, "id", r.ID); err == nil {
-		err = s.SetState(ctx, r.NS, r.ID, registry.Draining)
+		err = s.SetState(ctx, r.NS, r.ID, lease.Draining)
 	}
 	return exchange.OK(d), err
 }
@@ -71,7 +72,7 @@ func (s *Incidents) DeleteDrain(ctx context.Context, r *exchange.Request) (excha
 	}
 	err := s.commit(ctx, ledger.KeepDrain(r.NS, r.ID, nil), "kept drains")
 	if r.Audit("drain_end", err, "ns", r.NS, "id", r.ID); err == nil {
-		err = s.SetState(ctx, r.NS, r.ID, registry.Alive)
+		err = s.SetState(ctx, r.NS, r.ID, lease.Alive)
 	}
 	return exchange.OK(d), err
 }

@@ -77,7 +77,7 @@ func registrationOf(r *exchange.Request) (*ops.Registration, error) {
 // GetLease returns a lease, or the certificate of its end while that is kept.
 func (s *Leases) GetLease(_ context.Context, r *exchange.Request) (a exchange.Response, err error) {
 	r.View(func(replica *registry.Replica, mono time.Duration) {
-		if l, ok := replica.Lease(r.NS, r.ID); ok {
+		if l, ok := replica.Leases().Get(r.NS, r.ID); ok {
 			a.Body = s.ShowLive(&l, replica, mono)
 		} else if c, ok := replica.Certificate(r.NS, r.ID); ok {
 			a.Body = render.Gone(&c)

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Locks serves the routes that read locks. Contenders join and leave through the lease routes.
@@ -85,7 +86,7 @@ func (s *Locks) GetLock(ctx context.Context, r *exchange.Request) (exchange.Resp
 }
 
 func (s *Locks) showLock(ns string, l registry.LockStatus, replica *registry.Replica, mono time.Duration) wire.Lock {
-	show := func(leases []registry.Lease) []wire.Lease {
+	show := func(leases []lease.Lease) []wire.Lease {
 		shown := make([]wire.Lease, len(leases))
 		for i := range leases {
 			shown[i] = s.ShowLive(&leases[i], replica, mono)

@@ -114,7 +114,7 @@ func (s *Lists) viewHistory(r *exchange.Request, before uint64, limit int) (even
 		if events = replica.History(r.NS, r.ID, before, limit+1); len(events) <= limit {
 			ends = replica.EarlierEnds(r.NS, r.ID, before, min(limit, wire.DefaultLimit))
 		}
-		_, lives := replica.Lease(r.NS, r.ID)
+		_, lives := replica.Leases().Get(r.NS, r.ID)
 		_, ended := replica.Certificate(r.NS, r.ID)
 		known = lives || ended || len(events) > 0
 	})

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Caller says what the sender of a request may see.
@@ -96,7 +97,7 @@ type finder struct {
 	total       int
 	services    map[core.Identity]bool // those that matched
 	lastService core.Identity          // that was graded
-	spec        registry.Spec          // memory to reuse
+	spec        lease.Spec             // memory to reuse
 }
 
 // Find returns the best matches. A lease is listed once, for its best match.
@@ -134,7 +135,7 @@ func (f *finder) add(g grade, k kind, text string, b *registry.Brief) {
 }
 
 func (f *finder) addHit(h hit) {
-	h.rank = rankOf(h.grade, h.kind, h.lease.NS != f.NS, h.lease.State >= registry.Left)
+	h.rank = rankOf(h.grade, h.kind, h.lease.NS != f.NS, h.lease.State >= lease.Left)
 	f.total++
 	f.top.Add(h)
 }

@@ -77,7 +77,7 @@ func (c *session) endCredential(why error) {
 	c.refuseSession(rid{}, 0, why)
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
 		leaves = slices.DeleteFunc(leaves, func(leave *registry.LeaveIdle) bool {
-			l, alive := r.Lease(leave.Leave.NS, leave.Leave.ID)
+			l, alive := r.Leases().Get(leave.Leave.NS, leave.Leave.ID)
 			return !alive || l.Spec.IsChild()
 		})
 	})

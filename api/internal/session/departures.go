@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const (
@@ -114,7 +115,7 @@ func (d *departures) commit(s *Server, who access.Caller, leave *registry.LeaveI
 	for range departureAttempts {
 		if !backoff.Sleep(d.ctx, delay) || d.attempt(func(ctx context.Context) error {
 			result, err := s.Commit(ctx, leave)
-			if err == nil && result.Code == core.OK && hadAddress(result.Certificate) {
+			if err == nil && result.Code == core.OK && hadAddress(result.EndRecord) {
 				// A heartbeat is enough to tie another holder's instance to a session.
 				s.Access.AuditLease(who, "leave", leave.Leave.NS, leave.Leave.ID, leave.Leave.Epoch, nil)
 			}
@@ -126,7 +127,7 @@ func (d *departures) commit(s *Server, who access.Caller, leave *registry.LeaveI
 	}
 }
 
-func hadAddress(end *registry.Certificate) bool {
+func hadAddress(end *lease.EndRecord) bool {
 	if end == nil {
 		return false
 	}
@@ -158,8 +159,8 @@ func (d *departures) attempt(commit func(context.Context) error) error {
 func (c *session) depart(closed time.Time) {
 	s := c.server
 	for _, leave := range c.leases.idleLeaves() {
-		var onClose registry.OnClose
-		s.Node.View(func(r *registry.Replica, _ time.Duration) { onClose = r.OnCloseOf(leave.Leave.Epoch) })
+		var onClose lease.OnClose
+		s.Node.View(func(r *registry.Replica, _ time.Duration) { onClose = r.Leases().OnCloseOf(leave.Leave.Epoch) })
 		if onClose.Leaves {
 			s.departures.schedule(s, c.caller, leave, time.Until(closed.Add(time.Duration(onClose.GraceMS)*time.Millisecond)))
 		}

@@ -6,6 +6,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // The cluster takes a holder for killed unless it refuses a request of that holder after a takeover. A client that
@@ -39,12 +40,12 @@ func (c *session) vouchForLost(lost []endedLease) {
 
 // vouchForReplaced is vouchForLost for a lease that the session has taken over from itself.
 func (c *session) vouchForReplaced(id core.Identity, epoch uint64) {
-	c.vouchForLost([]endedLease{{id: id, epoch: epoch, certificate: c.server.CertificateOf(epoch)}})
+	c.vouchForLost([]endedLease{{id: id, epoch: epoch, certificate: c.server.EndRecordOf(epoch)}})
 }
 
 // needsVouching reports whether the cluster follows the holder of a lease that has ended. end may be nil.
-func needsVouching(end *registry.Certificate) bool {
-	if end == nil || end.Cause != registry.CauseReplaced {
+func needsVouching(end *lease.EndRecord) bool {
+	if end == nil || end.Cause != lease.CauseReplaced {
 		return false
 	}
 

@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -45,12 +46,12 @@ const maxTakenOver = 1000
 type heldLease struct {
 	bell           watch.Bell // for the id; added to mailListener while the lease is in mailboxes
 	epoch          uint64
-	seq            uint64                // the last one that this session sent
-	certificate    *registry.Certificate // set with hasEnded
-	endingRequests int32                 // requests of this session in flight that may end the lease
-	hasEnded       bool                  // the lease ended while endingRequests was not 0
-	dirty          bool                  // the lease is in ownedLeases.dirty
-	credit         *pushCredit           // nil before a rewind; only the writer sets the pointer, so it may read it without mu
+	seq            uint64           // the last one that this session sent
+	certificate    *lease.EndRecord // set with hasEnded
+	endingRequests int32            // requests of this session in flight that may end the lease
+	hasEnded       bool             // the lease ended while endingRequests was not 0
+	dirty          bool             // the lease is in ownedLeases.dirty
+	credit         *pushCredit      // nil before a rewind; only the writer sets the pointer, so it may read it without mu
 
 	// Only the writer uses the fields below.
 	pushedOffset uint64            // highest offset that was pushed
@@ -62,7 +63,7 @@ type heldLease struct {
 type endedLease struct {
 	id          core.Identity
 	epoch       uint64
-	certificate *registry.Certificate // nil if it is no longer kept
+	certificate *lease.EndRecord // nil if it is no longer kept
 }
 
 // checkLimits returns ErrOverloaded if the session, or this node, cannot own one
@@ -148,7 +149,7 @@ func (o *ownedLeases) becomeOwner(epoch uint64) {
 	switch {
 	case o.session.server.EpochEnded(epoch):
 		owners.release(epoch, o)
-		o.noteEnd(epoch, o.session.server.CertificateOf(epoch)) // does nothing if the end was reported meanwhile
+		o.noteEnd(epoch, o.session.server.EndRecordOf(epoch)) // does nothing if the end was reported meanwhile
 	case !owners.isOwner(epoch, o):
 		o.handOver(epoch) // another session has claimed it meanwhile
 	}
@@ -220,7 +221,7 @@ func (o *ownedLeases) remove(epoch uint64) {
 // noteEnd is called when a lease has ended. If a request of this session may have
 // ended it, the client is told only after that request, and only if its answer does not
 // say so.
-func (o *ownedLeases) noteEnd(epoch uint64, certificate *registry.Certificate) {
+func (o *ownedLeases) noteEnd(epoch uint64, certificate *lease.EndRecord) {
 	o.session.mu.Lock()
 	defer o.session.mu.Unlock()
 	l := o.byEpoch[epoch]
@@ -235,7 +236,7 @@ func (o *ownedLeases) noteEnd(epoch uint64, certificate *registry.Certificate) {
 }
 
 // queueLost queues a lost frame for a lease that has ended. The caller holds mu.
-func (o *ownedLeases) queueLost(epoch uint64, id core.Identity, certificate *registry.Certificate) {
+func (o *ownedLeases) queueLost(epoch uint64, id core.Identity, certificate *lease.EndRecord) {
 	o.remove(epoch)
 	o.ended = append(o.ended, endedLease{id, epoch, certificate})
 	o.session.wakeWriter(wakeFrames)
@@ -328,7 +329,7 @@ func (o *ownedLeases) claimRenewed(beats registry.Beats, results []registry.Beat
 		epoch, seq := unowned.At(i)
 		if id, lives := o.session.server.HolderOf(epoch); lives {
 			o.claim(epoch, seq, id)
-		} else if ended := o.session.server.CertificateOf(epoch); ended != nil {
+		} else if ended := o.session.server.EndRecordOf(epoch); ended != nil {
 			o.session.mu.Lock()
 			o.queueLost(epoch, core.Identity{NS: ended.NS, ID: ended.ID}, ended)
 			o.session.mu.Unlock()

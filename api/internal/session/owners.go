@@ -9,7 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/internal/lib/failing"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -148,7 +148,7 @@ func (o *leaseOwners) followEvents(s *Server) error {
 			return err
 		}
 		for i := range events {
-			if certificate := events[i].Certificate; certificate != nil {
+			if certificate := events[i].EndRecord; certificate != nil {
 				o.reportEnd(certificate.Epoch, certificate)
 			}
 		}
@@ -156,7 +156,7 @@ func (o *leaseOwners) followEvents(s *Server) error {
 }
 
 // reportEnd tells the owner of a lease, if there is one, that the lease has ended.
-func (o *leaseOwners) reportEnd(epoch uint64, certificate *registry.Certificate) {
+func (o *leaseOwners) reportEnd(epoch uint64, certificate *lease.EndRecord) {
 	if owner := o.remove(epoch); owner != nil {
 		owner.noteEnd(epoch, certificate)
 	}
@@ -167,7 +167,7 @@ func (o *leaseOwners) reportEnd(epoch uint64, certificate *registry.Certificate)
 func (o *leaseOwners) reportMissedEnds(s *Server) {
 	for _, epoch := range o.epochs() {
 		if s.EpochEnded(epoch) {
-			o.reportEnd(epoch, s.CertificateOf(epoch))
+			o.reportEnd(epoch, s.EndRecordOf(epoch))
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -41,7 +42,7 @@ func newHollow(t testing.TB) *Server { return newServer(t, leaderless{backendtes
 // may have ended it. The client is told once: in the answer, or with a lost frame.
 func TestEndedLeaseIsReportedOnce(t *testing.T) {
 	id := core.Identity{NS: "default", ID: "a"}
-	certificate := &registry.Certificate{Epoch: 7}
+	certificate := &lease.EndRecord{Epoch: 7}
 	for _, test := range []struct {
 		name        string
 		early, mine bool // the event comes before the answer; the answer reports the end
@@ -89,7 +90,7 @@ func TestRegistrationsMayFinishInAnyOrder(t *testing.T) {
 			t.Errorf("the session does not have epoch %d", epoch)
 		}
 	}
-	c.leases.noteEnd(7, &registry.Certificate{Epoch: 7})
+	c.leases.noteEnd(7, &lease.EndRecord{Epoch: 7})
 	if open := c.leases.mailboxes[id]; open == nil || open.epoch != 9 {
 		t.Errorf("the mailbox of the newer lease is not open: %+v", open)
 	}

@@ -80,7 +80,7 @@ func (s *Reader) lookUpIDs(replica *registry.Replica, mono time.Duration, f *wat
 	rest, leases := *f, []wire.Lease{}
 	rest.IDs = nil
 	for _, id := range f.IDs {
-		l, lives := replica.Lease(f.NS, id)
+		l, lives := replica.Leases().Get(f.NS, id)
 		if matches, _ := rest.Match(&registry.Event{NS: f.NS, ID: id, Lease: &l}); lives && matches {
 			leases = append(leases, s.ShowLive(&l, replica, mono))
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -227,7 +228,7 @@ func TestLaterPartsShowTheSnapshotsRevision(t *testing.T) {
 		want, late := begin().readAll(t), begin()
 		id := func(i int) string { return backendtest.Grant(i).ID }
 		c.Apply(
-			&registry.Patch{NS: "default", ID: id(3), Epoch: 4, State: new(registry.Draining)},
+			&registry.Patch{NS: "default", ID: id(3), Epoch: 4, State: new(lease.Draining)},
 			&registry.Evict{NS: "default", ID: id(1_100)}, backendtest.Grant(1_101), backendtest.Grant(1_200),
 		)
 		time.Sleep(maxPartAge)

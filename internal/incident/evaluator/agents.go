@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const (
@@ -50,7 +51,7 @@ func newAgents(c *registry.Census) agents {
 	return a
 }
 
-func readAgent(spec *registry.Spec) (a agent) {
+func readAgent(spec *lease.Spec) (a agent) {
 	for _, pair := range spec.Meta {
 		switch {
 		case spec.Service != catalog.AgentService || spec.Owner != "":
@@ -72,7 +73,7 @@ func (f *follower) followAgent(p *Past, c *incident.Change) (failedChecks string
 	if p.Before.Service != catalog.AgentService && p.After.Service != catalog.AgentService {
 		return ""
 	}
-	var l registry.Lease
+	var l lease.Lease
 	if first, changed := a.firstEvents[p.Revision]; p.event.Revision != 0 {
 		e := p.event.Event()
 		l = *cmp.Or(e.Lease, e.Before)
@@ -81,17 +82,17 @@ func (f *follower) followAgent(p *Past, c *incident.Change) (failedChecks string
 	} else if changed {
 		l = *first.Event().Before
 	} else {
-		f.view(func(r *registry.Replica, _ time.Duration) { l, _ = r.Lease(p.NS, p.ID) })
+		f.view(func(r *registry.Replica, _ time.Duration) { l, _ = r.Leases().Get(p.NS, p.ID) })
 	}
 	c.Details.Host = hostOf(&l.Spec)
 	before, after := a.byID[k], readAgent(&l.Spec)
 	if before.failedChecks != "" {
-		c.Before.FailCheck(p.Before.State == registry.Alive)
+		c.Before.FailCheck(p.Before.State == lease.Alive)
 	}
 	if failedChecks = after.failedChecks; p.After.State == 0 {
 		after.failedChecks, after.forgetAt = "", p.ClusterMS+awayMS
 	} else if failedChecks != "" {
-		c.After.FailCheck(p.After.State == registry.Alive)
+		c.After.FailCheck(p.After.State == lease.Alive)
 	}
 	if delete(a.byID, k); after.failedChecks != "" || after.certificates != nil {
 		a.byID[leaseKey{strings.Clone(p.NS), strings.Clone(p.ID)}] = after

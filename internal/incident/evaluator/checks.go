@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // maxCheckWarnings limits the incidents about checks that warn. The oldest have one.
@@ -153,26 +154,26 @@ func (f *follower) readChecks(k leaseKey, at, now int64) {
 	c := &f.checkWarnings
 	w := c.byID[k]
 
-	var stored, lease registry.Lease
-	var ended registry.Certificate
+	var stored, l lease.Lease
+	var ended lease.EndRecord
 	var endedAt int64
 	f.view(func(r *registry.Replica, _ time.Duration) {
-		stored, _ = r.Lease(catalog.RecordNS(k.ns), recordOfLease(k.id))
+		stored, _ = r.Leases().Get(catalog.RecordNS(k.ns), recordOfLease(k.id))
 		if w == nil && !catalog.MayHaveBadCheck(&stored) {
 			return
 		}
 
-		lease, _ = r.Lease(k.ns, k.id)
+		l, _ = r.Leases().Get(k.ns, k.id)
 		ended, _ = r.Certificate(k.ns, k.id)
 		clock, wall := r.Now()
 		endedAt = ended.At - wall + int64(clock)
-		if max(stored.Revision, lease.Revision) > f.revision { // the replica is ahead of the changes
+		if max(stored.Revision, l.Revision) > f.revision { // the replica is ahead of the changes
 			at = int64(clock)
 		}
 	})
 
 	var record *catalog.Record
-	if w != nil || lease.Epoch != 0 {
+	if w != nil || l.Epoch != 0 {
 		record = catalog.DecodeRecord(&stored)
 	}
 	if w == nil && !hasWarningCheck(record) {
@@ -186,9 +187,9 @@ func (f *follower) readChecks(k leaseKey, at, now int64) {
 	c.dueAt = 0
 	w.member = f.memberOf(k)
 	switch {
-	case lease.Epoch != 0 && record != nil:
-		w.follow(record, lease.State == registry.Alive, at)
-	case lease.Epoch != 0: // the records of an agent go just before its leases
+	case l.Epoch != 0 && record != nil:
+		w.follow(record, l.State == lease.Alive, at)
+	case l.Epoch != 0: // the records of an agent go just before its leases
 		w.suspend(now + awayMS)
 	case ended.Died() || ended.WithParent || ended.Service == catalog.AgentService:
 		w.suspend(endedAt + awayMS)

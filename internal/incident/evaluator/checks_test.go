@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // checkedHost is a replica with the machine nas and its instance db@nas, and a leader.
@@ -70,21 +71,21 @@ func (h *checkedHost) apply(commands ...registry.Command) {
 	}
 }
 
-func (h *checkedHost) machine() registry.Parent {
-	return registry.Parent{ID: "agent:nas", Epoch: h.Replica.EpochOf(wire.DefaultNS, "agent:nas")}
+func (h *checkedHost) machine() lease.Parent {
+	return lease.Parent{ID: "agent:nas", Epoch: h.Replica.Leases().EpochOf(wire.DefaultNS, "agent:nas")}
 }
 
 func (h *checkedHost) boot() {
-	h.apply(&registry.Grant{NS: wire.DefaultNS, ID: "agent:nas", TTL: 10_000, Spec: registry.Spec{Service: catalog.AgentService}})
-	h.apply(&registry.Grant{NS: wire.DefaultNS, ID: "db@nas", Spec: registry.Spec{Service: "db", Parent: h.machine()}})
+	h.apply(&registry.Grant{NS: wire.DefaultNS, ID: "agent:nas", TTL: 10_000, Spec: lease.Spec{Service: catalog.AgentService}})
+	h.apply(&registry.Grant{NS: wire.DefaultNS, ID: "db@nas", Spec: lease.Spec{Service: "db", Parent: h.machine()}})
 	h.store("agent:nas")
 	h.store("db@nas")
 }
 
 func (h *checkedHost) store(id string) {
 	data, _ := json.Marshal(h.records[id])
-	spec := registry.Spec{Address: string(data)}
-	if l, exists := h.Replica.Lease(catalog.RecordNS(wire.DefaultNS), recordOfLease(id)); exists {
+	spec := lease.Spec{Address: string(data)}
+	if l, exists := h.Replica.Leases().Get(catalog.RecordNS(wire.DefaultNS), recordOfLease(id)); exists {
 		h.apply(&registry.Patch{NS: l.NS, ID: l.ID, Epoch: l.Epoch, Address: &spec.Address})
 		return
 	}
@@ -93,11 +94,11 @@ func (h *checkedHost) store(id string) {
 }
 
 func (h *checkedHost) leave(ns, id string) {
-	h.apply(&registry.Leave{NS: ns, ID: id, Epoch: h.Replica.EpochOf(ns, id)})
+	h.apply(&registry.Leave{NS: ns, ID: id, Epoch: h.Replica.Leases().EpochOf(ns, id)})
 }
 
-func (h *checkedHost) setState(id string, state registry.LeaseState) {
-	h.apply(&registry.Patch{NS: wire.DefaultNS, ID: id, Epoch: h.Replica.EpochOf(wire.DefaultNS, id), State: &state})
+func (h *checkedHost) setState(id string, state lease.State) {
+	h.apply(&registry.Patch{NS: wire.DefaultNS, ID: id, Epoch: h.Replica.Leases().EpochOf(wire.DefaultNS, id), State: &state})
 }
 
 // act takes a duration, or a verb with its arguments.
@@ -118,9 +119,9 @@ func (h *checkedHost) act(words []string) {
 		h.records[words[1]].RemoveCheck(words[2])
 		h.store(words[1])
 	case "drain":
-		h.setState(words[1], registry.Draining)
+		h.setState(words[1], lease.Draining)
 	case "undrain":
-		h.setState(words[1], registry.Alive)
+		h.setState(words[1], lease.Alive)
 	case "leave":
 		h.leave(catalog.RecordNS(wire.DefaultNS), recordOfLease(words[1]))
 		h.leave(wire.DefaultNS, words[1])

@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const (
@@ -220,9 +221,9 @@ func leaseOf(o *registry.Outline, tracked bool) incident.Lease {
 		return incident.Lease{}
 	case o.Critical:
 		l.State = incident.Critical
-	case o.State == registry.Alive:
+	case o.State == lease.Alive:
 		l.State = incident.Healthy
-	case o.State == registry.Draining:
+	case o.State == lease.Draining:
 		l.State = incident.Drained(o.Service)
 	}
 	return l
@@ -230,15 +231,15 @@ func leaseOf(o *registry.Outline, tracked bool) incident.Lease {
 
 func endOf(c *registry.Change) incident.End {
 	switch {
-	case c.Cause == registry.CauseExpired:
+	case c.Cause == lease.CauseExpired:
 		return incident.Expired
-	case c.Cause == registry.CauseEvicted:
+	case c.Cause == lease.CauseEvicted:
 		return incident.Evicted
 	case c.Died:
 		return incident.Failed
-	case c.Cause == registry.CauseReplaced:
+	case c.Cause == lease.CauseReplaced:
 		return incident.Replaced
-	case c.Cause == registry.CauseLeft:
+	case c.Cause == lease.CauseLeft:
 		return incident.Left
 	}
 	return incident.NotEnded
@@ -246,16 +247,16 @@ func endOf(c *registry.Change) incident.End {
 
 // detailsOf decodes the whole record, which only failures need.
 func (f *follower) detailsOf(p *Past, end incident.End) incident.Details {
-	var l registry.Lease
+	var l lease.Lease
 	ended := p.ended
 	switch {
 	case p.event.Revision != 0:
 		e := p.event.Event()
-		ended, l = e.Certificate, *cmp.Or(e.Lease, e.Before)
+		ended, l = e.EndRecord, *cmp.Or(e.Lease, e.Before)
 	case end != incident.NotEnded && end != incident.Replaced:
 		l.Spec, _ = ended.Spec()
 	default:
-		f.view(func(r *registry.Replica, _ time.Duration) { l, _ = r.Lease(p.NS, p.ID) })
+		f.view(func(r *registry.Replica, _ time.Duration) { l, _ = r.Leases().Get(p.NS, p.ID) })
 	}
 	d := incident.Details{
 		Address: l.Spec.Address, Port: int(l.Spec.Port), Tags: l.Spec.Tags, Parent: l.Spec.Parent.ID, Quote: l.Spec.Check.Output, TTLMS: int64(l.TTL),
@@ -278,7 +279,7 @@ func (f *follower) detailsOf(p *Past, end incident.End) incident.Details {
 	return d
 }
 
-func hostOf(spec *registry.Spec) string { return spec.MetaValue(hostname.MetaKey) }
+func hostOf(spec *lease.Spec) string { return spec.MetaValue(hostname.MetaKey) }
 
 // isDevice implements incident.Config.IsDevice.
 func (f *follower) isDevice(ns, id string) (owned bool) {
@@ -316,7 +317,7 @@ func (f *follower) expectsReturn(c incident.Change) bool {
 
 // membersOf implements incident.Config.Members.
 func (f *follower) membersOf(ns string, about wire.Subject) (members []incident.Member) {
-	add := func(id string, spec *registry.Spec) {
+	add := func(id string, spec *lease.Spec) {
 		members = append(members, incident.NewMember(id, spec.Service, spec.Parent.ID, spec.Tags))
 	}
 	f.view(func(r *registry.Replica, _ time.Duration) {
@@ -325,7 +326,7 @@ func (f *follower) membersOf(ns string, about wire.Subject) (members []incident.
 			for _, l := range r.List(registry.Query{NS: ns, Service: about.Name, Limit: maxMembers}).Leases {
 				add(l.ID, &l.Spec)
 			}
-		} else if l, alive := r.Lease(ns, id); alive {
+		} else if l, alive := r.Leases().Get(ns, id); alive {
 			add(id, &l.Spec)
 		} else if ended, known := r.Certificate(ns, id); known {
 			spec, _ := ended.Spec()
@@ -342,9 +343,9 @@ func (f *follower) nextRun(ns, id string, after wire.Time) (due, deadline wire.T
 
 func (f *follower) stateOf(ns, id string) (state incident.State) {
 	f.view(func(r *registry.Replica, _ time.Duration) {
-		l, _ := r.Lease(ns, id)
+		l, _ := r.Leases().Get(ns, id)
 		state = leaseOf(&registry.Outline{Traits: registry.Traits{State: l.State, Critical: l.Spec.Check.Critical}}, true).State
-		if l.State == registry.Alive && readAgent(&l.Spec).failedChecks != "" {
+		if l.State == lease.Alive && readAgent(&l.Spec).failedChecks != "" {
 			state = incident.Critical
 		}
 	})

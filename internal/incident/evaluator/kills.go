@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // fateOf implements incident.Config.Fate.
@@ -14,8 +15,8 @@ func (f *follower) fateOf(epoch uint64) (fate registry.Fate) {
 }
 
 // replacedDetails returns incident.Details.Replaced. The old holder may have run on another machine than the new one.
-func replacedDetails(ended *registry.Certificate) *incident.Details {
-	if ended.Cause != registry.CauseReplaced || ended.LastSeq == 0 {
+func replacedDetails(ended *lease.EndRecord) *incident.Details {
+	if ended.Cause != lease.CauseReplaced || ended.LastSeq == 0 {
 		return nil
 	}
 

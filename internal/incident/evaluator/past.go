@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // maxRestarts is how often a census may start over before it is taken in one view. That takes an
@@ -40,7 +41,7 @@ type Past struct {
 	registry.Change
 	ClusterMS int64
 	event     registry.KeptEvent
-	ended     *registry.Certificate
+	ended     *lease.EndRecord
 }
 
 func (p *Past) readEvent(e registry.KeptEvent) *Past {
@@ -117,7 +118,7 @@ func inferPast(c *registry.Census, yield func(*Past) bool) bool {
 		if !grantsBefore(e.Revision, clusterMS, wall) {
 			return false
 		}
-		p = Past{ClusterMS: int64(clusterMS), ended: e.Certificate()}
+		p = Past{ClusterMS: int64(clusterMS), ended: e.EndRecord()}
 		e.Read(&p.Change)
 		if p.Before.Critical = false; len(grants) > 0 && grants[0].epoch == e.Revision { // a takeover
 			grants[0].read(c, &p.Change)

@@ -25,7 +25,7 @@ func checkInterval(r *registry.Replica, mono, served time.Duration) time.Duratio
 		return checkCascade
 	case r.Overdue(mono):
 		return checkOverdue
-	case r.HasPinged():
+	case r.Leases().HasPinged():
 		return min(max(checkOverdue, served/5), CheckEvery)
 	}
 	return CheckEvery

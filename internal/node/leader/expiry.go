@@ -39,7 +39,7 @@ func (l *Loop) tick(ctx context.Context, lead *tenure, mayRest bool) (rests bool
 			if queued < MaxSuspects {
 				suspects = r.Suspects(mono, MaxSuspects)
 			}
-			due.held, checkIn = r.Held(), checkInterval(r, mono, time.Since(lead.began))
+			due.held, checkIn = r.Leases().CountHeld(), checkInterval(r, mono, time.Since(lead.began))
 		}
 		busy := len(suspects)+len(contenders)+queued > 0 || proof.log.Oldest >= registry.TickEvery
 		rests = mayRest && !busy && r.Rest(mono)

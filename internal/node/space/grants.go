@@ -61,11 +61,11 @@ func growsState(r *registry.Replica, cmd registry.Command) bool {
 	case *registry.Patch:
 		return r.Enlarges(c)
 	case *registry.Contend:
-		return r.EpochOf(c.Grant.NS, c.Grant.ID) == 0
+		return r.Leases().EpochOf(c.Grant.NS, c.Grant.ID) == 0
 	case *registry.Ping:
-		return registry.GrowsState(c) && !r.IsPinged(c.NS, c.ID)
+		return registry.GrowsState(c) && !r.Leases().IsPinged(c.NS, c.ID)
 	case *registry.WriteJob:
-		return registry.GrowsState(c) && !r.IsPinged(c.Ping.NS, c.Ping.ID)
+		return registry.GrowsState(c) && !r.Leases().IsPinged(c.Ping.NS, c.Ping.ID)
 	}
 	return registry.GrowsState(cmd)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const (
@@ -83,8 +84,8 @@ func (w *writer) writeSteps(steps io.Reader) error {
 		if err := w.moveTo(s.At); err != nil {
 			return err
 		}
-		var live registry.Lease
-		w.store.View(func(r *registry.Replica, _ time.Duration) { live, _ = r.Lease(s.NS, s.ID) })
+		var live lease.Lease
+		w.store.View(func(r *registry.Replica, _ time.Duration) { live, _ = r.Leases().Get(s.NS, s.ID) })
 		command, err := s.command(&live, w.store.Term())
 		if err != nil {
 			return err

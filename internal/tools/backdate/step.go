@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // overdueMS is how late every lease expires.
@@ -14,27 +15,27 @@ type step struct {
 	At     int64 // Unix milliseconds
 	Action string
 	NS, ID string
-	Spec   registry.Spec // of register
-	TTL    uint32        // of register, in milliseconds
-	Text   string        // the reason of fail, or the output of critical
+	Spec   lease.Spec // of register
+	TTL    uint32     // of register, in milliseconds
+	Text   string     // the reason of fail, or the output of critical
 }
 
 // command returns the command of a step. live is the lease of its id, as of an earlier time.
-func (s *step) command(live *registry.Lease, term uint64) (registry.Command, error) {
+func (s *step) command(live *lease.Lease, term uint64) (registry.Command, error) {
 	switch s.Action {
 	case "register":
 		return &registry.Grant{NS: s.NS, ID: s.ID, Spec: s.Spec, TTL: s.TTL}, nil
 	case "renew":
 		return &registry.RenewNamed{NS: s.NS, ID: s.ID, Epoch: live.Epoch, Seq: live.Seq + 1}, nil
 	case "drain":
-		return &registry.Patch{NS: s.NS, ID: s.ID, Epoch: live.Epoch, State: new(registry.Draining)}, nil
+		return &registry.Patch{NS: s.NS, ID: s.ID, Epoch: live.Epoch, State: new(lease.Draining)}, nil
 	case "leave":
 		return &registry.Leave{NS: s.NS, ID: s.ID, Epoch: live.Epoch}, nil
 	case "fail":
 		return &registry.Leave{NS: s.NS, ID: s.ID, Epoch: live.Epoch, Failed: true, Reason: s.Text}, nil
 	case "critical":
-		check := registry.CheckResult{Critical: true, Output: s.Text}
-		return &registry.Patch{NS: s.NS, ID: s.ID, Epoch: live.Epoch, State: new(registry.Draining), Check: &check}, nil
+		check := lease.CheckResult{Critical: true, Output: s.Text}
+		return &registry.Patch{NS: s.NS, ID: s.ID, Epoch: live.Epoch, State: new(lease.Draining), Check: &check}, nil
 	case "evict":
 		return &registry.Evict{NS: s.NS, ID: s.ID}, nil
 	case "expire":

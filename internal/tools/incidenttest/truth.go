@@ -9,7 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // truth generates what operators and bad luck do to a few subjects, and knows what really happened.
@@ -104,7 +104,7 @@ func (t *thing) wanted(m *mishap) int {
 func newHosts(w *World, seed uint64) *truth {
 	g := &truth{World: w, random: rand.New(rand.NewPCG(seed, 41)), silencedUntil: map[string]int64{}}
 	for i := range hosts {
-		g.Register(catalog.MachineID(fmt.Sprint("host", i)), registry.Spec{Service: catalog.AgentService})
+		g.Register(catalog.MachineID(fmt.Sprint("host", i)), lease.Spec{Service: catalog.AgentService})
 	}
 	return g
 }
@@ -192,9 +192,9 @@ func (g *truth) start(t *thing, id string, warmUp int) *proc {
 		g.Act("ping", id)
 		delete(g.Silent, id) // it keeps its schedule
 	case wire.SubjectMachine:
-		g.Register(id, registry.Spec{Service: catalog.AgentService})
+		g.Register(id, lease.Spec{Service: catalog.AgentService})
 	case wire.SubjectInstance:
-		g.Register(id, registry.Spec{})
+		g.Register(id, lease.Spec{})
 	default:
 		spec := g.ChildOf(p.machine, t.Name)
 		spec.Port, spec.Tags, spec.Check.Critical = 80, []string{"team-" + t.Name}, warmUp > 0

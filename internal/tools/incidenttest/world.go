@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -114,13 +115,13 @@ func (w *World) Pass(ms int64) {
 	for end := w.Wall + ms; w.Wall < end; {
 		next := min(end, w.Wall+5*minute)
 		for id, heard := range w.Silent {
-			if l, alive := w.Replica.Lease(ns, id); alive {
+			if l, alive := w.Replica.Leases().Get(ns, id); alive {
 				next = min(next, heard+int64(l.TTL))
 			}
 		}
 		w.CommitAfter(next - w.Wall)
 		for _, id := range slices.Sorted(maps.Keys(w.Silent)) {
-			if l, alive := w.Replica.Lease(ns, id); !alive {
+			if l, alive := w.Replica.Leases().Get(ns, id); !alive {
 				delete(w.Silent, id)
 			} else if age := w.Wall - w.Silent[id]; age >= int64(l.TTL) {
 				delete(w.Silent, id)
@@ -139,7 +140,7 @@ func (w *World) Snapshot() *ledger.Snapshot {
 }
 
 // Register grants a lease and renews it once.
-func (w *World) Register(id string, spec registry.Spec) {
+func (w *World) Register(id string, spec lease.Spec) {
 	w.Helper()
 	w.Grant(id, &registry.Grant{NS: ns, ID: id, TTL: w.TTL, Spec: spec, Draining: spec.Check.Critical})
 }
@@ -152,21 +153,21 @@ func (w *World) Grant(id string, c registry.Command) {
 	if w.Unrenewed {
 		return
 	}
-	l, _ := w.Replica.Lease(ns, id)
+	l, _ := w.Replica.Leases().Get(ns, id)
 	w.MustApply(&registry.Renew{NS: ns, Beats: registry.Beats(nil).Append(l.Epoch, 1)})
 }
 
 // ChildOf returns the spec of an instance that the agent of a machine registers.
-func (w *World) ChildOf(machine, service string) registry.Spec {
-	agent, _ := w.Replica.Lease(ns, "agent:"+machine)
-	return registry.Spec{Service: service, Parent: registry.Parent{ID: agent.ID, Epoch: agent.Epoch}}
+func (w *World) ChildOf(machine, service string) lease.Spec {
+	agent, _ := w.Replica.Leases().Get(ns, "agent:"+machine)
+	return lease.Spec{Service: service, Parent: lease.Parent{ID: agent.ID, Epoch: agent.Epoch}}
 }
 
 // Act does something to the lease of an id.
 func (w *World) Act(verb, id string) {
 	w.Helper()
-	l, _ := w.Replica.Lease(ns, id)
-	patch := &registry.Patch{NS: ns, ID: id, Epoch: l.Epoch, State: new(registry.Draining), Check: &registry.CheckResult{}}
+	l, _ := w.Replica.Leases().Get(ns, id)
+	patch := &registry.Patch{NS: ns, ID: id, Epoch: l.Epoch, State: new(lease.Draining), Check: &lease.CheckResult{}}
 	switch verb {
 	case "kill":
 		w.Silent[id] = w.Wall
@@ -180,10 +181,10 @@ func (w *World) Act(verb, id string) {
 	case "drain":
 		w.MustApply(patch)
 	case "critical":
-		patch.Check = &registry.CheckResult{Critical: true, Output: "connection refused"}
+		patch.Check = &lease.CheckResult{Critical: true, Output: "connection refused"}
 		w.MustApply(patch)
 	case "pass":
-		patch.State = new(registry.Alive)
+		patch.State = new(lease.Alive)
 		w.MustApply(patch)
 	case "contend":
 		w.Grant(id, &registry.Contend{Grant: registry.Grant{NS: ns, ID: id, TTL: DefaultTTL}, Limit: 1})

@@ -178,7 +178,7 @@ func (s *Store) count(k Key, delta int) {
 	}
 }
 
-// EndEntry forgets bans that no longer refuse any ticket.
+// DropRestedHolds forgets bans that no longer refuse any ticket.
 func (s *Store) EndEntry(uint64) {
 	for i := 0; i < forgetAtOnce && s.Overdue(s.core.ClusterMS); i++ {
 		oldest, _ := s.byAge.Min()

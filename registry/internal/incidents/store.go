@@ -157,7 +157,7 @@ func (s *Store) set(r Record) uint64 {
 	return t.sum - before
 }
 
-// EndEntry does nothing: the leader deletes old records.
+// DropRestedHolds does nothing: the leader deletes old records.
 func (*Store) EndEntry(uint64) {}
 
 // Overdue returns false.

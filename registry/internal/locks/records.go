@@ -95,7 +95,7 @@ func (t *Table) Load(key string, r record.Reader) (bool, error) {
 }
 
 // Loaded ends a load: it rebuilds the queues, and calls mark with the epoch of each contender.
-// Call it after leases.Table.Loaded.
+// Call it after lease.Table.Loaded.
 func (t *Table) Loaded(mark func(epoch uint64)) error {
 	if t.core.Rules < core.LockRules && len(t.loaded)+t.blocked.Len() > 0 {
 		return fmt.Errorf("locks at rules level %d: %w", t.core.Rules, record.ErrInconsistent)

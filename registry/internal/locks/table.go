@@ -13,8 +13,8 @@ import (
 
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/ordered"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -24,7 +24,7 @@ const unblockSteps = 100
 // Table holds the locks of all namespaces.
 type Table struct {
 	core         *core.State
-	leases       *leases.Table
+	leases       *lease.Table
 	blockingTime func(ttl uint32) uint64
 
 	byName       ordered.Set[*Lock]
@@ -43,7 +43,7 @@ type Table struct {
 
 // New returns an empty table. blockingTime returns for how many milliseconds a holder with a TTL
 // blocks its slot.
-func New(shared *core.State, live *leases.Table, blockingTime func(ttl uint32) uint64) *Table {
+func New(shared *core.State, live *lease.Table, blockingTime func(ttl uint32) uint64) *Table {
 	const degree = 16
 	return &Table{
 		core: shared, leases: live, blockingTime: blockingTime,
@@ -157,7 +157,7 @@ func (t *Table) Overdue(now uint64) bool {
 	return some && b.Until <= now
 }
 
-// EndEntry frees the blocked slots whose time is over, each with a revision of its own. Its work is bounded.
+// DropRestedHolds frees the blocked slots whose time is over, each with a revision of its own. Its work is bounded.
 func (t *Table) EndEntry() {
 	for steps := unblockSteps; steps > 0 && t.Overdue(t.core.ClusterMS); steps-- {
 		b, _ := t.blocked.Min()

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // A mailbox falls behind when its lease ends while it has copies, and when a device gets its id
@@ -21,7 +22,7 @@ const catchUpHeadroom = 2
 
 // AbandonCopies makes the copies in the mailbox of a lease stale. It takes no revision, so that a
 // caller may be between a change and its event.
-func (s *Store) AbandonCopies(link Link) {
+func (s *Store) AbandonCopies(link lease.MailboxLink) {
 	if b := s.linked(link); b != nil && b.copies > 0 {
 		if s.isBlocked(b) {
 			s.keepHeldMail(b)
@@ -43,7 +44,7 @@ func (s *Store) keepHeldMail(b *mailbox) {
 
 // Welcome prepares the mailbox of a new lease. A device gets the messages that wait for its owner;
 // owner is empty for other leases.
-func (s *Store) Welcome(link Link, ns, id, owner string) {
+func (s *Store) Welcome(link lease.MailboxLink, ns, id, owner string) {
 	b := s.linked(link)
 	if owner != "" && s.Waiting(ns, owner) > 0 && (b == nil || !b.behind) {
 		b = s.prepareMailbox(ns, id, b)

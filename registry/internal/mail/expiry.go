@@ -139,7 +139,7 @@ func (s *Store) unqueueTombstone(b *mailbox) {
 // entry.
 const expirySteps = 1000
 
-// EndEntry lets mailboxes catch up. Then it expires messages, and forgets tombstones and mailboxes,
+// DropRestedHolds lets mailboxes catch up. Then it expires messages, and forgets tombstones and mailboxes,
 // that exceed a limit at the cluster time of the entry.
 func (s *Store) EndEntry(uint64) {
 	s.catchUpMailboxes()

@@ -1,5 +1,7 @@
 package mail
 
+import "github.com/rollcall/rollcall/registry/lease"
+
 // MaxDevices is how many devices an owner may have. It bounds the work of a message to the owner.
 const MaxDevices = 1000
 
@@ -11,7 +13,7 @@ type Leases interface {
 	// ID returns the id of a lease.
 	ID(slot uint32) string
 	// Link returns where a lease keeps its Link. The Store updates it.
-	Link(slot uint32) *Link
+	Link(slot uint32) *lease.MailboxLink
 	// DeviceOwner returns the owner of a lease that is a device, and otherwise "".
 	DeviceOwner(slot uint32) string
 	// TicketOwner returns the owner of a lease that a ticket has registered.
@@ -33,20 +35,16 @@ type Leases interface {
 	Members(ns, service, sender string) (slots []uint32, scanned int, ok bool)
 }
 
-// Link is a lease's reference to the mailbox of its id, so that a heartbeat needs no search. It is the
-// local number of the mailbox + 1, or 0 while there is none.
-type Link uint32
-
 // LinkFor returns the Link for a new lease of an id.
-func (s *Store) LinkFor(ns, id string) Link {
+func (s *Store) LinkFor(ns, id string) lease.MailboxLink {
 	if b := s.mailbox(ns, id); b != nil {
-		return Link(b.local + 1)
+		return lease.MailboxLink(b.local + 1)
 	}
 	return 0
 }
 
 // Pending returns the number of pending messages for a lease. Every heartbeat comes here.
-func (s *Store) Pending(link Link) uint32 {
+func (s *Store) Pending(link lease.MailboxLink) uint32 {
 	if link == 0 {
 		return 0
 	}
@@ -54,7 +52,7 @@ func (s *Store) Pending(link Link) uint32 {
 }
 
 // linked returns the mailbox of a link, or nil.
-func (s *Store) linked(link Link) *mailbox {
+func (s *Store) linked(link lease.MailboxLink) *mailbox {
 	if link == 0 {
 		return nil
 	}
@@ -67,7 +65,7 @@ func (s *Store) mailboxOf(slot uint32) *mailbox { return s.linked(*s.leases.Link
 // linkLease links the live lease of a mailbox's id to the mailbox.
 func (s *Store) linkLease(b *mailbox) {
 	if slot, alive := s.leases.Find(b.NS, b.ID); alive {
-		*s.leases.Link(slot) = Link(b.local + 1)
+		*s.leases.Link(slot) = lease.MailboxLink(b.local + 1)
 	}
 }
 

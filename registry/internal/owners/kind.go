@@ -1,6 +1,6 @@
 package owners
 
-import "github.com/rollcall/rollcall/registry/internal/leases"
+import "github.com/rollcall/rollcall/registry/lease"
 
 // An owner is a device if its name is also the id of its lease, and a person otherwise. It stays what it was while it
 // is offline. The service of a device's own lease groups devices, and any other service with owners is a room.
@@ -29,12 +29,12 @@ func (t *Table) RecallDevice(o *Owner, revision uint64) {
 	}
 }
 
-func (o *Owner) isOwnLease(l *leases.Lease, ties *leases.Ties) bool {
+func (o *Owner) isOwnLease(l *lease.Live, ties *lease.Relations) bool {
 	return ties.IsDevice() && l.ID() == o.name
 }
 
 // joinGroup counts a lease of an owner in the group of its service.
-func (t *Table) joinGroup(o *Owner, l *leases.Lease, ties *leases.Ties) {
+func (t *Table) joinGroup(o *Owner, l *lease.Live, ties *lease.Relations) {
 	for int(l.Group) >= len(t.groups) {
 		t.groups = append(t.groups, group{})
 	}
@@ -43,7 +43,7 @@ func (t *Table) joinGroup(o *Owner, l *leases.Lease, ties *leases.Ties) {
 		g.since = l.Granted
 	}
 
-	g.countLease(o, leases.IsPersonal(l.ID(), ties.Owner, l.Port), 1)
+	g.countLease(o, lease.IsPersonal(l.ID(), ties.Owner, l.Port), 1)
 	g.since = min(g.since, l.Granted)
 	if o.isOwnLease(l, ties) {
 		g.devices++
@@ -52,14 +52,14 @@ func (t *Table) joinGroup(o *Owner, l *leases.Lease, ties *leases.Ties) {
 }
 
 // leaveGroup undoes joinGroup.
-func (t *Table) leaveGroup(o *Owner, l *leases.Lease, ties *leases.Ties) {
+func (t *Table) leaveGroup(o *Owner, l *lease.Live, ties *lease.Relations) {
 	g := &t.groups[l.Group]
 	if o.isOwnLease(l, ties) {
 		g.devices--
 		o.ownGroup = 0
 	}
 
-	g.countLease(o, leases.IsPersonal(l.ID(), ties.Owner, l.Port), -1)
+	g.countLease(o, lease.IsPersonal(l.ID(), ties.Owner, l.Port), -1)
 	if g.leases == nil {
 		*g = group{}
 	}

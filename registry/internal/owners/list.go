@@ -4,10 +4,8 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/registry/internal/ordered"
+	"github.com/rollcall/rollcall/registry/lease"
 )
-
-// Invisible is the status of an owner who has a device, and yet counts as offline.
-const Invisible = 3
 
 // listing says in which list an owner is. The lists are derived, and no part of the digest.
 type listing uint8
@@ -54,8 +52,8 @@ func newNameOrder() ordered.Set[*Owner] {
 }
 
 // NoteStatus records the status that the devices of an owner have.
-func (t *Table) NoteStatus(o *Owner, status uint8) {
-	o.invisible = status == Invisible
+func (t *Table) NoteStatus(o *Owner, status lease.Status) {
+	o.invisible = status == lease.StatusInvisible
 	t.relist(o)
 }
 

@@ -1,8 +1,8 @@
 package owners
 
-import "github.com/rollcall/rollcall/registry/internal/leases"
+import "github.com/rollcall/rollcall/registry/lease"
 
-// personalTally counts the personal leases of a group; see leases.IsPersonal.
+// personalTally counts the personal leases of a group; see lease.IsPersonal.
 type personalTally struct {
 	leases, owners int
 	others         map[*Owner]uint32 // how many leases of each owner are not personal; nil in most groups
@@ -15,7 +15,7 @@ func (t *Table) PersonalIn(number uint32) (count, owners int) {
 }
 
 // Recount follows a change that has made a lease of an owner personal, or the reverse.
-func (t *Table) Recount(o *Owner, l *leases.Lease) {
+func (t *Table) Recount(o *Owner, l *lease.Live) {
 	g := &t.groups[l.Group]
 	g.countLease(o, !l.IsPersonal(), -1)
 	g.countLease(o, l.IsPersonal(), 1)

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/ordered"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -92,7 +92,7 @@ func (t *Table) dropIfUnused(o *Owner) {
 func (t *Table) Online(ns string) int { return t.online[ns] }
 
 // AddLease counts a lease of a namespace whose ties have an owner.
-func (t *Table) AddLease(ns string, l *leases.Lease, ties *leases.Ties) {
+func (t *Table) AddLease(ns string, l *lease.Live, ties *lease.Relations) {
 	o := t.Ensure(ns, ties.Owner)
 	if o.Leases == 0 {
 		t.present++
@@ -110,7 +110,7 @@ func (t *Table) AddLease(ns string, l *leases.Lease, ties *leases.Ties) {
 }
 
 // RemoveLease undoes AddLease. An owner who loses one of several devices becomes unsettled.
-func (t *Table) RemoveLease(ns string, l *leases.Lease, ties *leases.Ties) {
+func (t *Table) RemoveLease(ns string, l *lease.Live, ties *lease.Relations) {
 	o := t.Find(ns, ties.Owner)
 	o.Leases--
 	if o.Leases == 0 {

@@ -52,7 +52,7 @@ func New(shared *core.State) *Store {
 	}
 }
 
-// EndEntry forgets tokens that ended long ago.
+// DropRestedHolds forgets tokens that ended long ago.
 func (s *Store) EndEntry(before uint64) { s.ageTokens(before) }
 
 // Overdue returns false: an ended token can wait for the next entry.

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 	"github.com/rollcall/rollcall/registry/watch"
 )
@@ -44,8 +45,8 @@ func New(leases int) *Node {
 // Grant returns the registration of a lease of typical size in the service web. One in fifty
 // has the tag us instead of eu.
 func Grant(i int) *registry.Grant {
-	g := &registry.Grant{NS: "default", ID: fmt.Sprintf("web-000000000000000000000000000-%08d", i), TTL: 10_000, Spec: registry.Spec{
-		Service: "web", Address: "10.0.0.5", Port: 8080, Tags: []string{"v2", "eu"}, Meta: []registry.Pair{{Key: "zone", Value: "a"}},
+	g := &registry.Grant{NS: "default", ID: fmt.Sprintf("web-000000000000000000000000000-%08d", i), TTL: 10_000, Spec: lease.Spec{
+		Service: "web", Address: "10.0.0.5", Port: 8080, Tags: []string{"v2", "eu"}, Meta: []lease.Pair{{Key: "zone", Value: "a"}},
 	}}
 	if i%50 == 0 {
 		g.Spec.Tags[1] = "us"
@@ -73,7 +74,7 @@ func (*Node) Do(_ context.Context, cmd registry.Command, taken func()) (registry
 		return registry.Result{}, backend.ErrNoLeader
 	}
 	taken()
-	lease := &registry.Lease{NS: g.NS, ID: g.ID, Spec: g.Spec, TTL: g.TTL, Epoch: Epoch}
+	lease := &lease.Lease{NS: g.NS, ID: g.ID, Spec: g.Spec, TTL: g.TTL, Epoch: Epoch}
 	return registry.Result{Lease: lease, RemainingMS: int64(g.TTL), Revision: Epoch, ReplacedEpoch: Epoch - 1}, nil
 }
 

@@ -1,4 +1,4 @@
-package leases
+package lease
 
 // Group counts the leases of one service of a namespace, or with Service "" the leases of the
 // namespace that have no service. It exists as long as it has leases. Only the Table writes its fields.
@@ -71,7 +71,7 @@ func (g *groups) FindGroup(ns, service string) (uint32, bool) {
 }
 
 // countLease counts one more lease in the group of a service, and sets the group of the lease.
-func (g *groups) countLease(ns, service string, l *Lease) {
+func (g *groups) countLease(ns, service string, l *Live) {
 	number, ok := g.FindGroup(ns, service)
 	if !ok {
 		number = g.addGroup(ns, service)
@@ -86,7 +86,7 @@ func (g *groups) countLease(ns, service string, l *Lease) {
 }
 
 // changeCount adds to the numbers that a lease in a state belongs to.
-func (g *groups) changeCount(l *Lease, state State, more int32) {
+func (g *groups) changeCount(l *Live, state State, more int32) {
 	e := g.Group(l.Group)
 	e.ByState[state] += uint32(more)
 	g.countInstance(l, state, more)
@@ -106,7 +106,7 @@ func (g *groups) changeCount(l *Lease, state State, more int32) {
 }
 
 // moveLease counts a lease under the state that it is about to get.
-func (g *groups) moveLease(l *Lease, to State) {
+func (g *groups) moveLease(l *Live, to State) {
 	g.changeCount(l, l.State, -1)
 	g.changeCount(l, to, 1)
 }
@@ -150,7 +150,7 @@ func (g *groups) freeNumber() uint32 {
 
 // uncountLease counts one lease less in a group, and removes the group and its namespace
 // when they are empty.
-func (g *groups) uncountLease(l *Lease) {
+func (g *groups) uncountLease(l *Live) {
 	number, e := l.Group, g.Group(l.Group)
 	g.changeCount(l, l.State, -1)
 	if l.ByTicket() {
@@ -172,9 +172,9 @@ func (g *groups) uncountLease(l *Lease) {
 }
 
 // countInstance adds to the tally of a lease's group if the lease is an instance.
-func (g *groups) countInstance(l *Lease, state State, more int32) {
+func (g *groups) countInstance(l *Live, state State, more int32) {
 	e := g.Group(l.Group)
-	if e.Service == "" || l.marks&tied != 0 && !l.Packed.Details().IsInstance() {
+	if e.Service == "" || l.marks&related != 0 && !l.Packed.Details().IsInstance() {
 		return
 	}
 	t := &e.Instances
@@ -209,16 +209,16 @@ func (g *groups) TallyOf(ns, service string) (t Tally) {
 // HeldIn returns the Held of TallyOf.
 func (g *groups) HeldIn(ns, service string) int { return int(g.TallyOf(ns, service).Held) }
 
-// CountHeld returns the number of held leases, without children.
-func (g *groups) CountHeld() (count int) {
+// sumHeld adds up Tally.Held of all namespaces.
+func (g *groups) sumHeld() (count int) {
 	for _, n := range g.namespaces {
 		count += int(n.Held)
 	}
 	return count
 }
 
-// CountWithInstances returns how many groups have an instance.
-func (g *groups) CountWithInstances() int { return g.withInstances }
+// CountLiveServices returns how many groups have an instance.
+func (g *groups) CountLiveServices() int { return g.withInstances }
 
 // HasNamespace reports whether a namespace has leases.
 func (g *groups) HasNamespace(ns string) bool { return g.namespaces[ns] != nil }

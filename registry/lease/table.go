@@ -1,40 +1,38 @@
-// Package leases is the table of live leases. It finds a lease by its epoch or its id, lists leases
-// by attribute, and counts them by namespace and service.
+// Package lease declares leases and their end records, and holds the live leases. It finds a lease by
+// its epoch or its id, lists leases by attribute, and counts them by namespace and service. It also
+// knows the children of each lease, and the holds of protection.
 //
 // Every change goes through a method of [Table], which updates the indexes, the counts, the digest
 // and the list of unflushed records together. Package registry decides which changes happen, and
-// emits their events. Methods that only read may run concurrently.
-package leases
+// emits their events. Other packages get a [Reader].
+package lease
 
 import (
 	"hash/maphash"
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
-	"github.com/rollcall/rollcall/registry/internal/mail"
-	"github.com/rollcall/rollcall/registry/internal/slotset"
 )
 
 // Table holds the live leases. Call Init before any other method, and do not copy it afterwards.
 type Table struct {
-	core *core.State
-	slab
-	groups
-	epochs   slotset.Table
-	ids      slotset.Table // by namespace and id
-	idSeed   maphash.Seed
-	index    index
-	pingedAt map[uint64]uint64 // by epoch: cluster time of the last ping of each pinged lease
-
-	packedBytes int // of all leases
-
+	Reader
 	unflushed unflushed
 	loading   loading
 }
 
 // Init prepares an empty table. Its owner holds it by value, which saves each heartbeat a pointer to follow.
-func (t *Table) Init(shared *core.State) {
-	*t = Table{core: shared, groups: newGroups(), idSeed: maphash.MakeSeed(), pingedAt: make(map[uint64]uint64)}
+func (t *Table) Init(shared *core.State, ends EndRecords) {
+	t.Reader = Reader{
+		core:     shared,
+		groups:   newGroups(),
+		idSeed:   maphash.MakeSeed(),
+		children: newChildIndex(),
+		holds:    make(map[holdScope]*Hold),
+		pingedAt: make(map[uint64]uint64),
+		ends:     ends,
+	}
+
 	t.index.init(&t.slab, &t.groups)
 	t.epochs.Hash = func(slot uint32) uint64 { return hashEpoch(t.At(slot).Epoch) }
 	t.ids.Hash = func(slot uint32) uint64 {
@@ -46,52 +44,52 @@ func (t *Table) Init(shared *core.State) {
 func hashEpoch(epoch uint64) uint64 { return digest.Mix(epoch, digest.SeedC) }
 
 // HashID returns the hash of an id. It is valid for this table only.
-func (t *Table) HashID(ns, id string) uint64 {
-	return digest.Mix(maphash.String(t.idSeed, ns), maphash.String(t.idSeed, id))
+func (r *Reader) HashID(ns, id string) uint64 {
+	return digest.Mix(maphash.String(r.idSeed, ns), maphash.String(r.idSeed, id))
 }
 
 // FindEpoch returns the slot of a live epoch.
-func (t *Table) FindEpoch(epoch uint64) (uint32, bool) {
+func (r *Reader) FindEpoch(epoch uint64) (uint32, bool) {
 	if epoch == 0 {
 		return 0, false
 	}
 	// Not Find, since every heartbeat comes here.
-	return t.epochs.Finder(hashEpoch(epoch))(func(slot uint32) bool { return t.At(slot).Epoch == epoch })
+	return r.epochs.Finder(hashEpoch(epoch))(func(slot uint32) bool { return r.At(slot).Epoch == epoch })
 }
 
 // FindID returns the slot of the lease that holds an id.
-func (t *Table) FindID(ns, id string) (uint32, bool) {
-	return t.ids.Find(t.HashID(ns, id), func(slot uint32) bool {
-		l := t.At(slot)
-		return l.ID() == id && t.Group(l.Group).NS() == ns
+func (r *Reader) FindID(ns, id string) (uint32, bool) {
+	return r.ids.Find(r.HashID(ns, id), func(slot uint32) bool {
+		l := r.At(slot)
+		return l.ID() == id && r.Group(l.Group).NS() == ns
 	})
 }
 
 // Live returns the lease of an epoch that is known to be live.
-func (t *Table) Live(epoch uint64) *Lease {
-	slot, _ := t.FindEpoch(epoch)
-	return t.At(slot)
+func (r *Reader) Live(epoch uint64) *Live {
+	slot, _ := r.FindEpoch(epoch)
+	return r.At(slot)
 }
 
 // PrefetchEpoch reads the cell at which FindEpoch begins. It returns the slot in that cell plus one,
 // or 0 if the cell is free.
-func (t *Table) PrefetchEpoch(epoch uint64) uint32 { return t.epochs.Prefetch(hashEpoch(epoch)) }
+func (r *Reader) PrefetchEpoch(epoch uint64) uint32 { return r.epochs.Prefetch(hashEpoch(epoch)) }
 
 // PrefetchID is PrefetchEpoch for a result of HashID.
-func (t *Table) PrefetchID(hash uint64) uint32 { return t.ids.Prefetch(hash) }
+func (r *Reader) PrefetchID(hash uint64) uint32 { return r.ids.Prefetch(hash) }
 
 // ParentOf returns the slot of the parent of a lease, if it has a live one.
-func (t *Table) ParentOf(l *Lease) (slot uint32, ok bool) {
+func (r *Reader) ParentOf(l *Live) (slot uint32, ok bool) {
 	if !l.IsChild() {
 		return 0, false
 	}
-	return t.FindEpoch(l.Ties().Parent.Epoch)
+	return r.FindEpoch(l.Relations().Parent.Epoch)
 }
 
 // TimedBy returns the slot whose deadline applies to a lease: its own, or its parent's.
-func (t *Table) TimedBy(slot uint32) uint32 {
-	if l := t.At(slot); l.FollowsParent() {
-		if parent, alive := t.ParentOf(l); alive {
+func (r *Reader) TimedBy(slot uint32) uint32 {
+	if l := r.At(slot); l.FollowsParent() {
+		if parent, alive := r.ParentOf(l); alive {
 			return parent
 		}
 	}
@@ -100,18 +98,18 @@ func (t *Table) TimedBy(slot uint32) uint32 {
 
 // Pings returns the cluster time of the last ping of each pinged lease, by epoch. The caller must not
 // change the map.
-func (t *Table) Pings() map[uint64]uint64 { return t.pingedAt }
+func (r *Reader) Pings() map[uint64]uint64 { return r.pingedAt }
 
 // Grant describes a new lease.
 type Grant struct {
-	NS, Service, ID string
-	Origin          Origin
-	Content         Content
-	Epoch           uint64
-	TTL             uint32 // milliseconds
-	State           State
-	Born            Moment
-	Box             mail.Link
+	NS, ID string
+	Origin Origin
+	Spec   Spec
+	Epoch  uint64
+	TTL    uint32 // milliseconds
+	State  State
+	Born   Moment
+	Box    MailboxLink
 }
 
 // Add adds a lease with the current revision and time, and returns its slot. Neither its epoch nor
@@ -122,20 +120,21 @@ func (t *Table) Add(g *Grant) uint32 {
 	if l.IsPinged() {
 		t.pingedAt[l.Epoch] = t.core.ClusterMS
 	}
-	t.countLease(g.NS, g.Service, l)
+	t.countLease(g.NS, g.Spec.Service, l)
 	t.enter(slot)
 	t.index.addLease(slot)
+	t.addChild(l)
 	t.markChanged(l)
 	return slot
 }
 
 // place puts a lease into a free slot.
-func (t *Table) place(g *Grant) (uint32, *Lease) {
+func (t *Table) place(g *Grant) (uint32, *Live) {
 	slot := t.takeSlot()
 	l := t.At(slot)
-	*l = Lease{
-		Packed: Pack(g.ID, g.Origin, &g.Content), Epoch: g.Epoch, Born: g.Born, TTL: g.TTL,
-		marks: g.Content.Ties.marks(), Port: g.Content.Port, State: g.State, Box: g.Box,
+	*l = Live{
+		Packed: Pack(g.ID, g.Origin, &g.Spec), Epoch: g.Epoch, Born: g.Born, TTL: g.TTL,
+		marks: g.Spec.marks(), Port: g.Spec.Port, State: g.State, Box: g.Box,
 	}
 	t.packedBytes += len(l.Packed)
 	return slot, l
@@ -153,7 +152,12 @@ func (t *Table) enter(slot uint32) {
 // its record.
 func (t *Table) Remove(slot uint32) {
 	l := t.At(slot)
-	t.markGroupChanged(t.Group(l.Group))
+	g := t.Group(l.Group)
+	ns, service, wasHeld := g.NS(), g.Service, l.State == Held
+
+	t.children.remove(l)
+	t.children.unsettle(l.Epoch)
+	t.markGroupChanged(g)
 	t.core.Sum -= t.digest(l) + l.digestBeats()
 	delete(t.pingedAt, l.Epoch)
 	t.index.removeLease(slot)
@@ -162,26 +166,23 @@ func (t *Table) Remove(slot uint32) {
 	t.uncountLease(l)
 	t.packedBytes -= len(l.Packed)
 	t.releaseSlot(slot)
+
+	if wasHeld {
+		t.DropEmptyHolds(ns, service)
+	}
 }
 
-// Update has the new values of a lease. Content must keep its owner and its parent.
-type Update struct {
-	Content Content
-	TTL     uint32
-	State   State
-	Resumes State // with Held
-}
-
-// Rewrite changes a lease with the current revision.
-func (t *Table) Rewrite(slot uint32, to *Update) {
+// Rewrite gives a lease the Spec, the TTL and the state of a changed copy, with the current revision.
+// The copy must have the same service, owner and parent.
+func (t *Table) Rewrite(slot uint32, to *Lease) {
 	l := t.At(slot)
 	t.core.Sum -= t.digest(l)
 	t.index.removeLease(slot)
 	t.changeCount(l, l.State, -1) // not moveLease: the meta of a child decides whether it is an instance
-	t.repack(l, &to.Content)
-	l.marks = l.marks&^tied | to.Content.Ties.marks()
+	t.repack(l, &to.Spec)
+	l.marks = l.marks&^related | to.Spec.marks()
 	l.setState(to.State, to.Resumes)
-	l.Port, l.TTL, l.Revision = to.Content.Port, to.TTL, t.core.Revision
+	l.Port, l.TTL, l.Revision = to.Spec.Port, to.TTL, t.core.Revision
 	t.changeCount(l, l.State, 1)
 	t.index.addLease(slot)
 	t.core.Sum += t.digest(l)
@@ -189,7 +190,7 @@ func (t *Table) Rewrite(slot uint32, to *Update) {
 }
 
 // Repack changes only Person.Writes, which no response shows. The lease and its group keep their revisions.
-func (t *Table) Repack(slot uint32, to *Content) {
+func (t *Table) Repack(slot uint32, to *Spec) {
 	l := t.At(slot)
 	t.core.Sum -= t.digest(l)
 	t.repack(l, to)
@@ -203,14 +204,17 @@ func (t *Table) SetState(slot uint32, to, resumes State) {
 	t.core.Sum -= t.digest(l)
 	t.moveLease(l, to)
 	t.index.moveLease(slot, to)
+	t.children.remove(l)
 	l.setState(to, resumes)
+	t.children.add(l)
+	t.children.unsettle(l.Epoch)
 	l.Revision = t.core.Revision
 	t.core.Sum += t.digest(l)
 	t.markChanged(l)
 }
 
 // Renew records a heartbeat. It takes no revision and changes no record; see AppendRenewals.
-func (t *Table) Renew(l *Lease, seq uint64, wall int64) {
+func (t *Table) Renew(l *Live, seq uint64, wall int64) {
 	t.core.Sum -= l.digestBeats()
 	l.Seq = seq
 	l.Renewals++
@@ -220,13 +224,13 @@ func (t *Table) Renew(l *Lease, seq uint64, wall int64) {
 
 // Ping renews a pinged lease. It counts as the next seq, so that an expiry that was decided before it
 // has no effect. Unlike a heartbeat it is not replayed, but changes the record of the lease.
-func (t *Table) Ping(l *Lease, wall int64) {
+func (t *Table) Ping(l *Live, wall int64) {
 	t.Prolong(l)
 	t.Renew(l, l.Seq+1, wall)
 }
 
 // Prolong starts the TTL of a pinged lease over, and leaves the time of its last renewal as it is.
-func (t *Table) Prolong(l *Lease) {
+func (t *Table) Prolong(l *Live) {
 	t.core.Sum -= t.digest(l)
 	t.pingedAt[l.Epoch] = t.core.ClusterMS
 	t.core.Sum += t.digest(l)
@@ -234,12 +238,12 @@ func (t *Table) Prolong(l *Lease) {
 }
 
 // digestBeats hashes the fields of a lease that renewals change.
-func (l *Lease) digestBeats() uint64 {
+func (l *Live) digestBeats() uint64 {
 	return digest.Mix(digest.Mix(l.Epoch, l.Seq), digest.Mix(l.Renewals, uint64(l.Renewed)))
 }
 
 // digest hashes the other fields of a lease.
-func (t *Table) digest(l *Lease) uint64 {
+func (t *Table) digest(l *Live) uint64 {
 	g := t.Group(l.Group)
 	h := digest.MixString(digest.MixString(l.Epoch, g.NS()), g.Service)
 	h = digest.MixString(h, string(l.Packed))

@@ -1,4 +1,4 @@
-package leases
+package lease
 
 import (
 	"fmt"
@@ -6,7 +6,7 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// A load calls Load and LoadGroup in any order, then optionally EnterLoaded and LoadRenewals, and
+// A load calls Load and LoadNamed in any order, then optionally EnterLoaded and LoadRenewals, and
 // then Loaded.
 
 // loading is the state of an unfinished load.
@@ -32,17 +32,19 @@ type Record struct {
 // ReadRecord reads a record that Flush wrote, from after the version byte up to the caller's own fields.
 func ReadRecord(r *record.Reader) (v Record) {
 	g := &v.grant
-	g.NS, g.Service = r.Text(), r.Text()
+	g.NS = r.Text()
+	service := r.Text()
 	g.State, v.resumes = State(r.Byte()), State(r.Byte())
 	packed := record.NewReader(r.Bytes())
 	g.ID = packed.Text()
 	if g.Origin.Key = packed.Text(); g.Origin.Key != "" {
 		g.Origin.Replaced = packed.Uvarint()
 	}
-	g.Content = ReadDetails(&packed)
-	g.Content.Port, g.TTL, v.revision = r.Uvarint16(), r.Uvarint32(), r.Uvarint()
+	g.Spec = readDetails(&packed)
+	g.Spec.Service = service
+	g.Spec.Port, g.TTL, v.revision = r.Uvarint16(), r.Uvarint32(), r.Uvarint()
 	g.Born, v.granted = Moment(r.Uvarint()), r.Varint()
-	if g.Content.Ties.Pinged {
+	if g.Spec.Pinged {
 		v.pingedAt, v.seq, v.renewed = r.Uvarint(), r.Uvarint(), r.Varint()
 	}
 	if packed.Err() != nil || !ValidState(g.State, v.resumes) {
@@ -64,12 +66,16 @@ func (t *Table) Load(epoch uint64, v *Record) error {
 		t.pingedAt[epoch] = v.pingedAt
 		l.Seq, l.Renewals, l.Renewed = v.seq, v.seq, v.renewed
 	}
-	t.countLease(v.grant.NS, v.grant.Service, l)
+	t.countLease(v.grant.NS, v.grant.Spec.Service, l)
 	return nil
 }
 
-// LoadGroup adds a record of KindMeta, or returns false if it is not a group's.
-func (t *Table) LoadGroup(key string, r record.Reader) (bool, error) {
+// LoadNamed adds a record of KindMeta, or returns false if it is neither a hold's nor a group's.
+func (t *Table) LoadNamed(key string, r record.Reader) (bool, error) {
+	if known, err := t.loadHold(key, r); known {
+		return true, err
+	}
+
 	ns, service, ok := record.CutNamedKey(key, servicePrefix)
 	if !ok {
 		return false, nil
@@ -82,7 +88,7 @@ func (t *Table) LoadGroup(key string, r record.Reader) (bool, error) {
 }
 
 // LoadedRecords returns how many records an unfinished load has added.
-func (t *Table) LoadedRecords() int { return t.live + len(t.loading.revisions) }
+func (t *Table) LoadedRecords() int { return t.live + len(t.loading.revisions) + len(t.holds) }
 
 // EnterLoaded makes the loaded leases findable by epoch and id. It does so for all at once,
 // since tables that grow would read each lease several times.
@@ -96,7 +102,7 @@ func (t *Table) EnterLoaded() (err error) {
 	t.loading.entered = t.live
 	t.epochs.Reserve(t.live)
 	t.ids.Reserve(t.live)
-	t.Each(func(slot uint32, l *Lease) {
+	t.Each(func(slot uint32, l *Live) {
 		if err == nil {
 			err = t.enterOne(slot, l)
 		}
@@ -104,7 +110,7 @@ func (t *Table) EnterLoaded() (err error) {
 	return err
 }
 
-func (t *Table) enterOne(slot uint32, l *Lease) error {
+func (t *Table) enterOne(slot uint32, l *Live) error {
 	_, known := t.FindEpoch(l.Epoch)
 	_, taken := t.FindID(t.Group(l.Group).NS(), l.ID())
 	if known || taken {
@@ -136,7 +142,7 @@ func (t *Table) LoadRenewals(r *record.Reader, wall int64) {
 // Loaded ends a load: it builds the indexes and checks that the records belong together.
 func (t *Table) Loaded() error {
 	err := t.EnterLoaded()
-	t.Each(func(_ uint32, l *Lease) {
+	t.Each(func(_ uint32, l *Live) {
 		if l.Epoch > t.core.Revision || l.Revision > t.core.Revision || l.Revision < l.Epoch || l.Born.index() > t.core.Index {
 			err = fmt.Errorf("the lease of epoch %d is newer than revision %d: %w", l.Epoch, t.core.Revision, record.ErrInconsistent)
 		}
@@ -154,14 +160,16 @@ func (t *Table) Loaded() error {
 		g.Revision, g.stored = revision, true
 	}
 	t.loading = loading{}
-	return nil
+
+	t.Each(func(_ uint32, l *Live) { t.addChild(l) })
+	return t.checkHolds()
 }
 
 // Restored adapts a table that was loaded from a backup, after the revision has jumped. Every group
 // gets the new revision. A lease that comes from a cluster with a longer log gets an earlier moment.
 func (t *Table) Restored() {
 	now := NewMoment(t.core.Index, 0)
-	t.Each(func(_ uint32, l *Lease) {
+	t.Each(func(_ uint32, l *Live) {
 		if l.Born > now {
 			l.Born = now
 			t.unflushed.noteLease(l)

@@ -1,4 +1,4 @@
-package leases
+package lease
 
 import (
 	"cmp"
@@ -31,12 +31,12 @@ const (
 type Set uint32
 
 // SetOf returns the set of an attribute. Only ByMeta has a value; ByNamespace and ByUnready have no key.
-func (t *Table) SetOf(kind Attribute, ns, key, value string) Set {
-	return Set(t.index.hash(kind, ns, key, value))
+func (r *Reader) SetOf(kind Attribute, ns, key, value string) Set {
+	return Set(r.index.hash(kind, ns, key, value))
 }
 
 // Count returns the number of leases in a set.
-func (t *Table) Count(set Set) int { return int(t.index.counts[uint32(set)]) }
+func (r *Reader) Count(set Set) int { return int(r.index.counts[uint32(set)]) }
 
 // index finds the leases of a namespace, service, tag, meta pair, owner or parent, sorted by id. One tree
 // holds all of them under hashes, so that an attribute that only one lease has takes no
@@ -95,7 +95,7 @@ func (x *index) hash(kind Attribute, ns, key, value string) uint32 {
 }
 
 // eachHash calls f with the hash of every attribute of a lease.
-func (x *index) eachHash(l *Lease, f func(hash uint32)) {
+func (x *index) eachHash(l *Live, f func(hash uint32)) {
 	g := x.groups.Group(l.Group)
 	f(x.hash(ByNamespace, g.NS(), "", ""))
 	if g.Service != "" {
@@ -157,8 +157,8 @@ func (x *index) removePosting(p posting, id string) {
 
 // Visit visits the leases of a set whose id is at least id, or with beyond greater than
 // id, sorted by id.
-func (t *Table) Visit(set Set, id string, beyond bool, visit func(slot uint32, id string) bool) {
-	x, hash := &t.index, uint32(set)
+func (r *Reader) Visit(set Set, id string, beyond bool, visit func(slot uint32, id string) bool) {
+	x, hash := &r.index, uint32(set)
 	place := func(p posting, known string) bool {
 		if p.hash() != hash {
 			return p.hash() < hash
@@ -195,7 +195,7 @@ type entitled struct {
 // slotsByID returns all leases of the slab, sorted by id.
 func (x *index) slotsByID() []entitled {
 	all := make([]entitled, 0, x.slab.live)
-	x.slab.Each(func(slot uint32, l *Lease) { all = append(all, entitled{l.ID(), slot}) })
+	x.slab.Each(func(slot uint32, l *Live) { all = append(all, entitled{l.ID(), slot}) })
 	slices.SortFunc(all, func(a, b entitled) int {
 		return cmp.Or(strings.Compare(a.id, b.id), cmp.Compare(a.slot, b.slot))
 	})

@@ -1,8 +1,7 @@
-package leases
+package lease
 
 import (
 	"encoding/binary"
-	"slices"
 
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 	"github.com/rollcall/rollcall/registry/record"
@@ -22,45 +21,32 @@ type Origin struct {
 	Replaced uint64 // the epoch that was taken over, 0 for none
 }
 
-// Content is a registry.Spec without its service.
-type Content struct {
-	Address string
-	Port    uint16 // not packed
-	Tags    []string
-	Meta    []Pair
-	Ties    Ties
-}
-
-// Pair is one entry of a lease's meta.
-type Pair struct{ Key, Value string }
-
 // Pack returns the packed string of a lease.
-func Pack(id string, from Origin, c *Content) Packed {
-	dst := make([]byte, 0, len(id)+len(from.Key)+16+c.size())
+func Pack(id string, from Origin, s *Spec) Packed {
+	dst := make([]byte, 0, len(id)+len(from.Key)+16+s.detailsSize())
 	dst = record.AppendString(record.AppendString(dst, id), from.Key)
 	if from.Key != "" {
 		dst = binary.AppendUvarint(dst, from.Replaced)
 	}
-	return Packed(c.appendDetails(dst))
+	return Packed(s.appendDetails(dst))
 }
 
-// Details returns the packed content.
-func (c *Content) Details() Details { return Details(c.appendDetails(nil)) }
+// Details packs all fields except Service and Port.
+func (s *Spec) Details() Details { return Details(s.appendDetails(nil)) }
 
-// size returns about how many bytes appendDetails appends.
-func (c *Content) size() int {
-	n := len(c.Address) + c.Ties.Size()
-	for _, tag := range c.Tags {
-		n += len(tag) + 2
-	}
-	for _, p := range c.Meta {
-		n += len(p.Key) + len(p.Value) + 4
-	}
-	return n
+// detailsSize returns about how many bytes appendDetails appends.
+func (s *Spec) detailsSize() int {
+	relations := s.Relations()
+	return len(s.Address) + record.StringsSize(s.Tags) + PairsSize(s.Meta) + relations.Size()
 }
 
-func (c *Content) appendDetails(dst []byte) []byte {
-	return c.Ties.Append(AppendPairs(record.AppendStrings(record.AppendString(dst, c.Address), c.Tags), c.Meta))
+func (s *Spec) appendDetails(dst []byte) []byte {
+	dst = record.AppendString(dst, s.Address)
+	dst = record.AppendStrings(dst, s.Tags)
+	dst = AppendPairs(dst, s.Meta)
+
+	relations := s.Relations()
+	return relations.Append(dst)
 }
 
 // AppendPairs appends the length of a list and its pairs.
@@ -85,13 +71,14 @@ func ReadPairs(r *record.Reader) []Pair {
 	return list
 }
 
-// ReadDetails reads the rest of r as Details, and checks them.
-func ReadDetails(r *record.Reader) Content {
-	c := Content{Address: r.Text(), Tags: r.Texts(), Meta: ReadPairs(r)}
+// readDetails reads the rest of r as Details, and checks them.
+func readDetails(r *record.Reader) Spec {
+	s := Spec{Address: r.Text(), Tags: r.Texts(), Meta: ReadPairs(r)}
 	if r.Len() > 0 {
-		c.Ties = ReadTies(r)
+		relations := readRelations(r)
+		s.setRelations(&relations)
 	}
-	return c
+	return s
 }
 
 // ID returns the id. It is fast for ids below 128 bytes, since every comparison in an index
@@ -127,33 +114,15 @@ func (p Packed) Details() Details {
 }
 
 // ByTicket reports whether the lease has an owner, and an id that the tickets of this owner may write.
-func (p Packed) ByTicket() bool { return ticketid.Matches(p.ID(), p.Details().Ties().Owner) }
-
-// Unpack returns the address, and the tags and the meta in the memory of the given slices.
-// ties is empty if the lease has none; otherwise pass it to CutTies.
-func (d Details) Unpack(tags []string, meta []Pair) (address string, _ []string, _ []Pair, ties record.Cutter) {
-	c := record.Cutter(d)
-	address = c.Text()
-	n := int(c.Uvarint())
-	tags = slices.Grow(tags[:0], n)
-	for range n {
-		tags = append(tags, c.Text())
-	}
-	n = int(c.Uvarint())
-	meta = slices.Grow(meta[:0], n)
-	for range n {
-		meta = append(meta, Pair{Key: c.Text(), Value: c.Text()})
-	}
-	return address, tags, meta, c
-}
+func (p Packed) ByTicket() bool { return ticketid.Matches(p.ID(), p.Details().Relations().Owner) }
 
 // HasAddress reports whether the details, which may be empty, have an address.
 func (d Details) HasAddress() bool { return d != "" && d[0] != 0 }
 
-// Ties returns the ties in the details, which may be empty. It does not allocate.
-func (d Details) Ties() Ties {
+// Relations returns the ties in the details, which may be empty. It does not allocate.
+func (d Details) Relations() Relations {
 	if d == "" {
-		return Ties{}
+		return Relations{}
 	}
 	c := record.Cutter(d)
 	c.Text()
@@ -164,9 +133,9 @@ func (d Details) Ties() Ties {
 		c.Text()
 	}
 	if c == "" {
-		return Ties{}
+		return Relations{}
 	}
-	return CutTies(&c)
+	return CutRelations(&c)
 }
 
 // Attributes calls f with every meta pair, and with every tag, the owner and the id of the parent
@@ -187,7 +156,7 @@ func (d Details) Attributes(f func(kind Attribute, key, value string) bool) {
 	if c == "" {
 		return
 	}
-	if ties := CutTies(&c); (ties.Owner == "" || f(ByOwner, ties.Owner, "")) && ties.IsChild() {
+	if ties := CutRelations(&c); (ties.Owner == "" || f(ByOwner, ties.Owner, "")) && ties.IsChild() {
 		f(ByParent, ties.Parent.ID, "")
 	}
 }
@@ -205,8 +174,8 @@ func (d Details) Has(kind Attribute, key, value string) (found bool) {
 // the services of an agent, which are children of its machine, from room memberships.
 var ConsulMarker = Pair{Key: "registered-by", Value: "consul"}
 
-// IsInstance is registry.Spec.IsInstance for a lease that has a service. It does not allocate.
+// IsInstance is lease.Spec.IsInstance for a lease that has a service. It does not allocate.
 func (d Details) IsInstance() bool {
-	ties := d.Ties()
+	ties := d.Relations()
 	return ties.Owner == "" && (!ties.IsChild() || d.Has(ByMeta, ConsulMarker.Key, ConsulMarker.Value))
 }

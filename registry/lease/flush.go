@@ -1,4 +1,4 @@
-package leases
+package lease
 
 import (
 	"encoding/binary"
@@ -14,9 +14,10 @@ type unflushed struct {
 	epochs []uint64
 	bytes  int // of those leases
 	groups record.Changes
+	holds  record.Changes
 }
 
-func (u *unflushed) noteLease(l *Lease) {
+func (u *unflushed) noteLease(l *Live) {
 	if l.marks&dirty == 0 {
 		l.marks |= dirty
 		u.epochs = append(u.epochs, l.Epoch)
@@ -25,7 +26,7 @@ func (u *unflushed) noteLease(l *Lease) {
 }
 
 // markChanged notes that a lease changed with the current revision.
-func (t *Table) markChanged(l *Lease) {
+func (t *Table) markChanged(l *Live) {
 	t.markGroupChanged(t.Group(l.Group))
 	t.unflushed.noteLease(l)
 }
@@ -35,8 +36,10 @@ func (t *Table) markGroupChanged(g *Group) {
 	t.unflushed.groups.Note(g.NS(), g.Service, g.stored)
 }
 
-// FlushSize returns about how many bytes Flush and FlushGroups would write.
-func (t *Table) FlushSize() int { return t.unflushed.bytes + t.unflushed.groups.Size() }
+// FlushSize returns about how many bytes Flush and FlushNamed would write.
+func (t *Table) FlushSize() int {
+	return t.unflushed.bytes + t.unflushed.groups.Size() + t.unflushed.holds.Size()
+}
 
 // Flush writes the records of the live leases that changed since the last Flush.
 // appendEnd may append further fields to the record of a lease.
@@ -52,8 +55,8 @@ func (t *Table) Flush(w *record.Writer, appendEnd func(dst []byte, epoch uint64)
 	t.unflushed.epochs, t.unflushed.bytes = nil, 0
 }
 
-// FlushGroups is Flush for the records of groups.
-func (t *Table) FlushGroups(w *record.Writer) {
+// FlushNamed is Flush for the records of groups and holds.
+func (t *Table) FlushNamed(w *record.Writer) {
 	t.unflushed.groups.Flush(w, servicePrefix, func(ns, service string) []byte {
 		number, ok := t.FindGroup(ns, service)
 		if !ok {
@@ -63,11 +66,12 @@ func (t *Table) FlushGroups(w *record.Writer) {
 		g.stored = true
 		return binary.AppendUvarint([]byte{record.Version}, g.Revision)
 	})
+	t.flushHolds(w)
 }
 
 // appendRecord appends the record of a lease without the fields that renewals change.
 // A load restores these exactly from the packed renewals and the log, unless the lease is pinged.
-func (t *Table) appendRecord(dst []byte, l *Lease) []byte {
+func (t *Table) appendRecord(dst []byte, l *Live) []byte {
 	g := t.Group(l.Group)
 	dst = append(dst, record.Version)
 	dst = record.AppendString(record.AppendString(dst, g.NS()), g.Service)
@@ -82,7 +86,7 @@ func (t *Table) appendRecord(dst []byte, l *Lease) []byte {
 
 // AppendRenewals appends the fields that heartbeats change, for every lease that has had one.
 func (t *Table) AppendRenewals(dst []byte) []byte {
-	t.Each(func(_ uint32, l *Lease) {
+	t.Each(func(_ uint32, l *Live) {
 		if l.Renewals > 0 && !l.IsPinged() {
 			dst = binary.AppendUvarint(dst, l.Epoch)
 			dst = binary.AppendUvarint(dst, l.Seq)

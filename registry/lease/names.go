@@ -1,4 +1,4 @@
-package leases
+package lease
 
 import (
 	"slices"
@@ -25,7 +25,8 @@ func (s spellings) remove(name string) {
 	}
 }
 
-// NamespaceIgnoringCase returns the namespace that has this name in any case, or "".
+// NamespaceIgnoringCase returns the namespace with leases that has this name in any case,
+// or "". The exact spelling wins, then the first in byte order.
 func (g *groups) NamespaceIgnoringCase(name string) string {
 	lower := strings.ToLower(name)
 	switch others := g.spellings[lower]; {
@@ -39,8 +40,10 @@ func (g *groups) NamespaceIgnoringCase(name string) string {
 	return ""
 }
 
-// IrregularServices returns the version of the service names that have a capital or a dot, or 0 if
-// the namespace has none.
+// IrregularServices returns the version of those service names of a namespace that have a capital
+// or a dot, for which DNS needs a directory. Names that only tickets use do not count. It is 0 if
+// there are none. No other version recurs in a process, even if the same names return, so a caller
+// may read the names later than their version.
 func (g *groups) IrregularServices(ns string) uint64 {
 	if n := g.namespaces[ns]; n != nil && n.irregular.count > 0 {
 		return n.irregular.version

@@ -1,4 +1,4 @@
-package leases
+package lease
 
 import "github.com/rollcall/rollcall/registry/core"
 
@@ -8,22 +8,24 @@ var (
 	perPosting = core.Footprint{Memory: 14}
 	perSet     = core.Footprint{Memory: 18}
 	perGroup   = core.Footprint{Disk: 100, Memory: 250}
+	perChild   = core.Footprint{Memory: 110}
 	perPing    = core.Footprint{Disk: 20, Memory: 80}
 )
 
 // Footprint returns the footprint of all leases, in constant time.
-func (t *Table) Footprint() core.Footprint {
-	return core.Text(t.packedBytes).Plus(
-		perLease.Times(t.live),
-		perPosting.Times(t.index.postings),
-		perSet.Times(len(t.index.counts)),
-		perGroup.Times(len(t.groups.list)-len(t.groups.free)),
-		perPing.Times(len(t.pingedAt)),
+func (r *Reader) Footprint() core.Footprint {
+	return core.Text(r.packedBytes).Plus(
+		perLease.Times(r.live),
+		perPosting.Times(r.index.postings),
+		perSet.Times(len(r.index.counts)),
+		perGroup.Times(len(r.groups.list)-len(r.groups.free)),
+		perPing.Times(len(r.pingedAt)),
+		perChild.Times(r.children.keys.Len()),
 	)
 }
 
 // repack replaces the packed string of a lease.
-func (t *Table) repack(l *Lease, to *Content) {
+func (t *Table) repack(l *Live, to *Spec) {
 	t.packedBytes -= len(l.Packed)
 	l.Packed = Pack(l.ID(), l.Packed.Origin(), to)
 	t.packedBytes += len(l.Packed)

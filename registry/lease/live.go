@@ -1,34 +1,10 @@
-package leases
+package lease
 
-import "github.com/rollcall/rollcall/registry/internal/mail"
-
-// State is the state of a live lease. See registry.LeaseState.
-type State uint8
-
-// The states.
-const (
-	Alive State = iota + 1
-	Draining
-	Held
-)
-
-// ValidState reports whether a live lease can have a state, and resume another one when it is
-// renewed (0 for none).
-func ValidState(state, resumes State) bool {
-	switch state {
-	case Alive, Draining:
-		return resumes == 0
-	case Held:
-		return resumes == Alive || resumes == Draining
-	}
-	return false
-}
-
-// Lease is one live lease. Only the Table writes its fields, except for Box, which belongs to package mail.
+// Live is one live lease. Only the Table writes its fields, except for Box, which belongs to package mail.
 //
 // It has 88 bytes and a single pointer, so that a million leases cost the garbage collector little.
 // The fields that a renewal uses come first.
-type Lease struct {
+type Live struct {
 	Epoch    uint64 // 0: the slot is free
 	Seq      uint64
 	Renewals uint64
@@ -36,7 +12,7 @@ type Lease struct {
 	Born     Moment
 	TTL      uint32 // milliseconds; in a free slot, the next free one
 	Group    uint32 // namespace and service
-	Box      mail.Link
+	Box      MailboxLink
 	Port     uint16
 	State    State
 	marks    mark
@@ -52,7 +28,7 @@ const (
 	dirty  mark = 1 << iota // it changed since the last Flush
 	stored                  // the store has a record of it
 	drains                  // it is held, and was draining before
-	tied
+	related
 	child
 	follows
 	pinged
@@ -60,57 +36,57 @@ const (
 )
 
 // ID returns the id that the lease holds.
-func (l *Lease) ID() string { return l.Packed.ID() }
+func (l *Live) ID() string { return l.Packed.ID() }
 
 // Missed returns how many seqs up to the last one never came.
-func (l *Lease) Missed() uint64 { return l.Seq - l.Renewals }
+func (l *Live) Missed() uint64 { return l.Seq - l.Renewals }
 
 // IsStored reports whether the store has a record of the lease.
-func (l *Lease) IsStored() bool { return l.marks&stored != 0 }
+func (l *Live) IsStored() bool { return l.marks&stored != 0 }
 
-// HasTies reports whether Ties returns any.
-func (l *Lease) HasTies() bool { return l.marks&tied != 0 }
+// HasRelations reports whether Ties returns any.
+func (l *Live) HasRelations() bool { return l.marks&related != 0 }
 
 // IsChild reports whether the lease has a parent.
-func (l *Lease) IsChild() bool { return l.marks&child != 0 }
+func (l *Live) IsChild() bool { return l.marks&child != 0 }
 
 // FollowsParent reports whether the lease is a child without a TTL of its own.
-func (l *Lease) FollowsParent() bool { return l.marks&follows != 0 }
+func (l *Live) FollowsParent() bool { return l.marks&follows != 0 }
 
 // IsPinged reports whether the lease is renewed by pings.
-func (l *Lease) IsPinged() bool { return l.marks&pinged != 0 }
+func (l *Live) IsPinged() bool { return l.marks&pinged != 0 }
 
 // IsContender reports whether the lease holds a lock or waits for one.
-func (l *Lease) IsContender() bool { return l.marks&contends != 0 }
+func (l *Live) IsContender() bool { return l.marks&contends != 0 }
 
 // MarkContender makes IsContender true for the lease in a slot. The mark is in no record and in no digest.
 func (t *Table) MarkContender(slot uint32) { t.At(slot).marks |= contends }
 
-// ByTicket reports whether the lease is a ticket's. See registry.Lease.ByTicket.
-func (l *Lease) ByTicket() bool { return l.HasTies() && l.Packed.ByTicket() }
+// ByTicket reports whether the lease is a ticket's. See lease.Lease.ByTicket.
+func (l *Live) ByTicket() bool { return l.HasRelations() && l.Packed.ByTicket() }
 
-// IsPersonal is registry.Lease.IsPersonal for a lease with this id, owner and port.
+// IsPersonal is lease.Lease.IsPersonal for a lease with this id, owner and port.
 func IsPersonal(id, owner string, port uint16) bool { return owner != "" && owner != id && port == 0 }
 
-// IsPersonal is registry.Lease.IsPersonal.
-func (l *Lease) IsPersonal() bool { return IsPersonal(l.ID(), l.Ties().Owner, l.Port) }
+// IsPersonal is lease.Lease.IsPersonal.
+func (l *Live) IsPersonal() bool { return IsPersonal(l.ID(), l.Relations().Owner, l.Port) }
 
 // IsProtectable reports whether a lease can be held, and counts towards a hold. A child is held with
 // its parent instead. Pinged jobs that run at the same hour also die together. The leases of tickets
 // would let any visitor begin or prevent a hold.
-func (l *Lease) IsProtectable() bool { return l.marks&(child|pinged) == 0 && !l.ByTicket() }
+func (l *Live) IsProtectable() bool { return l.marks&(child|pinged) == 0 && !l.ByTicket() }
 
-// Ties returns the ties of the lease. It does not allocate.
-func (l *Lease) Ties() Ties {
-	if !l.HasTies() {
-		return Ties{}
+// Relations returns the ties of the lease. It does not allocate.
+func (l *Live) Relations() Relations {
+	if !l.HasRelations() {
+		return Relations{}
 	}
-	return l.Packed.Details().Ties()
+	return l.Packed.Details().Relations()
 }
 
 // Resumes returns the state of a held lease after a renewal, which is its state before it
 // was held. It is 0 for a lease that is not held.
-func (l *Lease) Resumes() State {
+func (l *Live) Resumes() State {
 	switch {
 	case l.State != Held:
 		return 0
@@ -121,7 +97,7 @@ func (l *Lease) Resumes() State {
 }
 
 // setState sets the state of a lease. resumes is used with Held only.
-func (l *Lease) setState(state, resumes State) {
+func (l *Live) setState(state, resumes State) {
 	l.State = state
 	l.marks &^= drains
 	if state == Held && resumes == Draining {
@@ -142,3 +118,7 @@ func NewMoment(index uint64, command int) Moment {
 }
 
 func (m Moment) index() uint64 { return uint64(m >> momentBits) }
+
+// MailboxLink is a lease's reference to the mailbox of its id, so that a heartbeat needs no search. It is the
+// local number of the mailbox + 1, or 0 while there is none.
+type MailboxLink uint32
