@@ -1,6 +1,6 @@
 # The standard linters (errcheck, govet, ineffassign, staticcheck, unused) and gofumpt. make
 # lint runs them on all Go code, and once more on the packages that have code for the build
-# tags failpoint and planted.
+# tag failpoint.
 version: "2"
 
 run:

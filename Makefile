@@ -47,7 +47,7 @@ PARALLEL    ?= -p $(shell expr $(CPUS) + 2) -parallel $(shell expr $(CPUS) + 2)
 # The packages of make test: the core, and three real nodes. They start in this order: first those
 # that compile in seconds and give early results, then the longest.
 QUICK       := ./api/wire ./gossip/... ./tests/cluster ./api ./raftstore/... ./internal/incident ./clientsdk ./registry/... ./clientsdk/outbox \
-	./internal/collector ./internal/node/leader ./internal/job
+	./internal/collector ./internal/node/leader ./internal/job ./internal/tools/planted
 # The longest packages of make test-all.
 SLOWEST     := ./internal/node ./internal/cli ./api
 LDFLAGS     := -s -w -X main.version=$(VERSION)
@@ -126,7 +126,7 @@ lint: lint-go ## golangci-lint, actionlint, and shellcheck if installed
 lint-go: export GOLANGCI_LINT_CACHE := $(CURDIR)/dist/golangci-lint
 lint-go:
 	$(RUN_GOLANGCI) run --build-tags e2e,e2e_docker,clients,deploy
-	$(RUN_GOLANGCI) run --build-tags failpoint,planted,e2e $(sort $(call tagged,failpoint,*.go) $(call tagged,planted,*.go))
+	$(RUN_GOLANGCI) run --build-tags failpoint,e2e $(call tagged,failpoint,*.go)
 	for module in $(MODULES); do (cd $$module && $(RUN_GOLANGCI) run) || exit 1; done
 	$(RUN_ACTIONLINT) .github/workflows/*.yml
 
@@ -220,14 +220,13 @@ conditions-virtual: dist/node.test ## the part of conditions that runs in virtua
 	printf '%s\n' true false | TMPDIR=$(SCRATCH) GOGC=400 GOMAXPROCS=1 xargs -P 2 -I PAUSES dist/node.test -test.timeout 2h $(TESTFLAGS) \
 		-test.run '^TestConditions$$/pauses=PAUSES' -conditions -conditions-seed $(SEED) -quiet $(or $(QUIET),1h)
 
-# The targets planted, failpoints and lint-go set both build tags, so that they share compiled packages.
 .PHONY: planted
-planted: ## plant one bug after another; the simulator, the histories and the lock test must catch each. SHORT=1 plants every fourth
-	TMPDIR=$(SCRATCH) $(GO) test -tags failpoint,planted,e2e -timeout 60m $(if $(SHORT),-short) -run '^TestPlantedBugsAreCaught$$' $(call tagged,planted,*_test.go)
+planted: ## plant one bug after another; the simulator, the histories and the lock test must catch each. SHORT=1 plants a few, BUG= one
+	TMPDIR=$(SCRATCH) ROLLCALL_PLANTED=$(or $(BUG),$(if $(SHORT),few,all)) $(GO) test -tags e2e -count 1 -timeout 2h -v -run '^TestPlantedBugsAreCaught$$' ./internal/tools/planted ./tests/locks
 
 .PHONY: failpoints
 failpoints: ## kill at every named failpoint of raftstore (builds with the tag failpoint)
-	$(GO) test -tags failpoint,planted -count 1 -timeout 10m -run '^(TestFailpoints|TestFailuresAreRead|TestVersionTellsOfFailpoints)$$' $(call tagged,failpoint,*_test.go)
+	$(GO) test -tags failpoint -count 1 -timeout 10m -run '^(TestFailpoints|TestFailuresAreRead|TestVersionTellsOfFailpoints)$$' $(call tagged,failpoint,*_test.go)
 
 ##@ Tests with other programs, or as root
 

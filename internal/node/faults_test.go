@@ -47,10 +47,6 @@ type faultInjector struct {
 
 	// step continues the operator's action that runs beside the fault; nil if there is none.
 	step func() (struct{}, bool)
-
-	// disksLoseWrites is a planted bug: if all nodes crash, their disks lose the writes of
-	// the last seconds.
-	disksLoseWrites bool
 }
 
 // injectRandom chooses a fault and causes it. It returns the name of the fault, or "" if
@@ -63,9 +59,6 @@ func (s *faultInjector) injectRandom() string {
 		s.target = s.c.awaitLeader().name
 	}
 	kind := s.kinds[s.rnd.IntN(len(s.kinds))]
-	if s.disksLoseWrites {
-		kind = faultKinds[slices.IndexFunc(faultKinds, func(f fault) bool { return f.name == crashOfAll })]
-	}
 	if s.target == s.second && len(names) > 1 {
 		return ""
 	}
@@ -76,7 +69,7 @@ func (s *faultInjector) injectIfAllowed(name string, do func(*faultInjector)) st
 	switch {
 	case s.voters == 1 && (name == "hung disk" || name == "empty disk"):
 		return ""
-	case name == crashOfAll && !s.disksLoseWrites && s.rnd.IntN(3) > 0:
+	case name == crashOfAll && s.rnd.IntN(3) > 0:
 		return ""
 	}
 	do(s)
@@ -114,17 +107,11 @@ func (s *faultInjector) killNode(name string) {
 // again. Whatever was not written at that moment is lost.
 func (s *faultInjector) crashNodes(names ...string) {
 	saved := filepath.Join(s.c.dir, "saved")
-	if s.disksLoseWrites && len(names) > 1 {
-		s.copyDirectories(saved, names)
-		sleep(3 * time.Second)
-	}
 	for _, n := range names {
 		s.nodeNamed(n).disk.close()
 	}
 	synctest.Wait() // now no node is writing
-	if !s.disksLoseWrites || len(names) == 1 {
-		s.copyDirectories(saved, names)
-	}
+	s.copyDirectories(saved, names)
 	for _, n := range names {
 		r := s.nodeNamed(n)
 		s.disconnectNode(r)

@@ -27,15 +27,14 @@ import (
 // virtualRun runs one cluster under faults for some hours of virtual time. The seed
 // decides all that is random.
 type virtualRun struct {
-	seed            uint64
-	voters          int
-	edges           int
-	clients         int
-	extraFaults     []fault // in addition to faultKinds
-	duration        time.Duration
-	maxPause        time.Duration // longest time between two faults
-	calm            int           // see options.calm
-	disksLoseWrites bool          // see faultInjector
+	seed        uint64
+	voters      int
+	edges       int
+	clients     int
+	extraFaults []fault // in addition to faultKinds
+	duration    time.Duration
+	maxPause    time.Duration // longest time between two faults
+	calm        int           // see options.calm
 
 	violationDir string        // directory for drawings of histories that cannot be explained
 	decideWithin time.Duration // see the constant
@@ -179,7 +178,7 @@ func (h *virtualRun) runUnderFaults(c *cluster) (got runSummary, recorder *histo
 		group.Go(func() { clients.runClient(ctx, i, rand.New(rand.NewPCG(h.seed, uint64(i)))) })
 	}
 	s := &faultInjector{
-		c: c, rnd: rand.New(rand.NewPCG(h.seed, 1<<32)), voters: h.voters, pace: 1 + h.calm/4, disksLoseWrites: h.disksLoseWrites,
+		c: c, rnd: rand.New(rand.NewPCG(h.seed, 1<<32)), voters: h.voters, pace: 1 + h.calm/4,
 		kinds: slices.Concat(faultKinds, h.extraFaults),
 		start: func(name string) { h.startNode(c, name) },
 	}

@@ -240,11 +240,6 @@ func (c *client) sendAttempt() {
 	w := c.w
 	c.lastSent = w.now
 	req := request{client: c.index, attempt: c.attempt, command: c.command, epoch: c.epoch, seq: c.seq}
-	if g, ok := c.command.(*registry.Grant); ok && w.options.Bugs.ForgetKey && w.random.p(0.5) {
-		copied := *g
-		copied.Key = ""
-		req.command, req.key = &copied, g.Key
-	}
 	w.sendRequest(c, &req, 0)
 	if c.beating && w.random.p(w.p.duplicates) {
 		late := request{client: -1, epoch: c.epoch, seq: c.seq}

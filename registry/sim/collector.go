@@ -31,11 +31,9 @@ type request struct {
 	node    int    // index of the node that gets it
 	process uint32 // generation of the process that received it
 	state   requestState
-	again   bool // it was sent to a leader before
 	died    time.Duration
 	queued  time.Duration // when it last reached a leader
 	effects int           // how often it changed something
-	key     string
 
 	command    registry.Command // nil: a heartbeat
 	epoch, seq uint64
@@ -77,21 +75,9 @@ func (n *node) takeRequest(r uint32) {
 		req.died = n.w.now + requestLife
 		n.unanswered = append(n.unanswered, r)
 	}
-	switch {
-	case req.state != waiting:
-	case n.w.options.Bugs.RefuseLocally && n.isUnknownEpoch(req):
-		req.code = core.NotFound
-		n.sendReply(r)
-	default:
+	if req.state == waiting {
 		n.dispatch(r)
 	}
-}
-
-// isUnknownEpoch says whether a request is a heartbeat with an epoch that this replica
-// does not know.
-func (n *node) isUnknownEpoch(req *request) bool {
-	_, _, ok := n.replica.Leases().Holder(req.epoch)
-	return req.command == nil && !ok
 }
 
 func (r *request) source() int {
@@ -109,20 +95,8 @@ func (n *node) dispatch(r uint32) {
 		req.state = sent
 		n.enqueue(r)
 	case n.leader >= 0 && n.leader != n.id:
-		n.markResent(req)
 		req.state = sent
 		n.w.queue.push(n.w.now+n.w.networkDelay(), evForward, n.leader, r)
-	}
-}
-
-// markResent notes that a request is sent again. Some planted bugs change it here.
-func (n *node) markResent(req *request) {
-	if !req.again {
-		req.again = true
-		return
-	}
-	if n.w.options.Bugs.RetryNewSeq {
-		req.seq++
 	}
 }
 
@@ -152,9 +126,6 @@ func (n *node) enqueue(r uint32) {
 		return
 	}
 	n.w.oracle.noteBeatTaken(n, req.epoch, req.seq)
-	if n.w.options.Bugs.DropWaiting && n.w.random.p(0.02) {
-		return
-	}
 	n.beats = append(n.beats, r)
 	if !n.batching {
 		n.batching = true
@@ -184,26 +155,7 @@ func (n *node) queueBurials(x *registry.Expire) {
 		x = b
 	}
 	n.burial, n.judged = x, n.w.now
-	if n.w.options.Bugs.BurialByFollower && n.leadTerm == 0 {
-		n.proposeForLeader()
-		return
-	}
 	n.proposeBatch()
-}
-
-// proposeForLeader is a planted bug. It proposes the burials of a node that does not
-// serve as if the leader had decided them.
-func (n *node) proposeForLeader() {
-	x := n.burial
-	n.burial = nil
-	if n.leader >= 0 && n.leader != n.id {
-		if l := n.w.nodes[n.leader]; l.up && !l.isPaused() && l.leadTerm != 0 {
-			x.Term = l.term
-			e := n.w.newEntry(l, x)
-			e.decided, e.by = n.judged, n.id
-			l.propose(e)
-		}
-	}
 }
 
 // proposeBatch proposes all queued requests as one entry, unless too many batches are
@@ -248,9 +200,6 @@ func (n *node) packCommands(e *entry) {
 		e.content.Commands = append(e.content.Commands, n.w.requests[r].command)
 	}
 	if n.burial != nil {
-		if n.w.options.Bugs.RestampBurial {
-			n.burial.Term = n.term
-		}
 		e.content.Commands = append(e.content.Commands, n.burial)
 		e.decided = n.judged
 	}
@@ -411,7 +360,7 @@ func (n *node) retryOrFail(r uint32) {
 	req := &n.w.requests[r]
 	switch {
 	case req.state != sent:
-	case req.command == nil || n.w.options.Bugs.CommandTwice:
+	case req.command == nil:
 		req.state = waiting
 	default:
 		n.replyUnknown(r)

@@ -164,13 +164,6 @@ func (w *World) crash(n *node, d time.Duration) {
 	}
 	w.crowd.queueUp(d)
 	w.findNextTick()
-	if w.options.Bugs.LoseLogTail {
-		n.log = n.log[:max(int(n.disk.index), len(n.log)-w.random.n(200), 0):len(n.log)]
-		n.log = append([]*entry(nil), n.log...)
-	}
-	if w.options.Bugs.ForgetTerm {
-		n.term = 0
-	}
 	w.queue.push(w.now+d, evStart, n.id, 0)
 }
 
@@ -241,27 +234,4 @@ func (w *World) proposeCheck() {
 	if n := w.findLeader(); n != nil && n.leadTerm != 0 && !n.isPaused() {
 		n.propose(w.newEntry(n, checkCommand))
 	}
-}
-
-// Bugs are planted in the code around the registry: the collector, the log, the storage
-// and the node. The checkers must catch each of them.
-type Bugs struct {
-	AckBeforeCommit   bool // renewals are acknowledged when they are proposed
-	BurialByFollower  bool // a node that has lost the leadership goes on ending leases, in the name of the new leader
-	DropWaiting       bool // the collector sometimes loses a renewal
-	NoWaiting         bool // the judge does not know which renewals wait
-	RetryNewSeq       bool // a renewal that is sent again gets a new seq
-	LoseLogTail       bool // a restarted node has lost the end of its log
-	ForgetTerm        bool // a restarted node has forgotten its term and its vote
-	CommitAlone       bool // the leader commits an entry that only it holds
-	NoObstruction     bool // the judge does not know that proposals are stuck
-	IgnoreUnreachable bool // the judge does not know that followers cannot forward renewals
-	SkipReplay        bool // a restarted node replays the log from its image, not from the older packed renewals
-	CommandTwice      bool // a command that may have taken effect is proposed again
-	RefuseLocally     bool // a node refuses a heartbeat because its own replica does not know the epoch
-	RestampBurial     bool // a burial carries Raft's present term instead of the term in which it was decided
-	PackAhead         bool // renewals are packed without saving the image that they belong to
-	ForgetKey         bool // a repeated grant lacks its idempotency key
-	ResendNewID       bool // a message that is sent again gets a new id
-	MailBeforeCommit  bool // commands for mailboxes are acknowledged when they are proposed
 }

@@ -39,7 +39,6 @@ type mailClient struct {
 	endpoint int
 	attempt  uint32 // number of the last attempt or timer; answers and timers with other numbers are ignored
 	pending  registry.Command
-	tries    int // attempts to send the pending command
 	written  int // number of messages that it has written
 	after    uint64
 }
@@ -91,7 +90,7 @@ func (w *World) handleMailTimer(e event) {
 func (p *mailClient) switchNode() { p.endpoint = (p.endpoint + 1) % replicas }
 
 func (p *mailClient) sendCommand(c registry.Command) {
-	p.pending, p.tries = c, 0
+	p.pending = c
 	p.sendAttempt()
 }
 
@@ -99,26 +98,13 @@ func (p *mailClient) sendCommand(c registry.Command) {
 func (p *mailClient) sendAttempt() {
 	p.attempt++
 	w, r := p.w, &p.w.mail.random
-	req := request{client: -1, post: p.index + 1, attempt: p.attempt, about: p.box, node: p.endpoint, command: p.commandToSend()}
-	p.tries++
+	req := request{client: -1, post: p.index + 1, attempt: p.attempt, about: p.box, node: p.endpoint, command: p.pending}
 	w.post(r, req, 0)
 	if r.p(w.p.duplicates) {
 		req.post = 0
 		w.post(r, req, r.between(0, 5*time.Second))
 	}
 	w.queue.push(w.now+r.between(400*time.Millisecond, time.Second), evPostTimeout, p.index, p.attempt)
-}
-
-// commandToSend returns the pending command. A planted bug changes the id of a repeated
-// message here.
-func (p *mailClient) commandToSend() registry.Command {
-	s, ok := p.pending.(*registry.Send)
-	if !ok || p.tries == 0 || !p.w.options.Bugs.ResendNewID {
-		return p.pending
-	}
-	again := *s
-	again.Message[0] = byte(p.tries)
-	return &again
 }
 
 // post is sendRequest for a client with its own random generator.
@@ -280,15 +266,5 @@ func (n *node) proposeForOverdue(mono time.Duration) {
 	if n.served == n.leadTerm && n.leadTerm != 0 && n.w.now >= n.nextAging && n.replica.Overdue(mono) {
 		n.nextAging = n.w.now + mailEvery
 		n.propose(n.w.newEntry(n, checkCommand))
-	}
-}
-
-// ackMailBeforeCommit is a planted bug.
-func (n *node) ackMailBeforeCommit(e *entry) {
-	for _, r := range e.requests {
-		if req := &n.w.requests[r]; req.post != 0 {
-			req.code = core.OK
-			n.sendReply(r)
-		}
 	}
 }

@@ -179,10 +179,8 @@ func (n *node) noticeLeadership() {
 
 func (n *node) noticeDeposed() {
 	n.leadTerm = 0
-	if !n.w.options.Bugs.BurialByFollower {
-		n.replica.Depose()
-		n.slowCommits, n.proposalAge = nil, 0
-	}
+	n.replica.Depose()
+	n.slowCommits, n.proposalAge = nil, 0
 	n.stopLeading()
 }
 
@@ -232,7 +230,7 @@ func (n *node) tick() {
 	}
 	mono := n.monotonic()
 	n.replica.Tick(mono)
-	if n.leadTerm != 0 || n.w.options.Bugs.BurialByFollower {
+	if n.leadTerm != 0 {
 		n.judgeLeases(mono)
 		n.proposeForOverdue(mono)
 	}
@@ -244,9 +242,9 @@ func (n *node) judgeLeases(mono time.Duration) {
 	if lost {
 		n.returns.interrupt(n.moment())
 	}
-	stuck := !n.w.options.Bugs.NoObstruction && n.replica.ObserveCommits(mono, registry.Uncommitted{
+	stuck := n.replica.ObserveCommits(mono, registry.Uncommitted{
 		InFlight: n.oldestProposalAge(), Oldest: n.oldestRequestAge(), Refusing: n.isRefusing(),
-		Unreachable: n.isUnreachable() && !n.w.options.Bugs.IgnoreUnreachable, LostFollower: lost,
+		Unreachable: n.isUnreachable(), LostFollower: lost,
 	})
 	n.w.oracle.checkStall(n, stuck)
 	if n.stuck { // the judge did not count this time
@@ -260,7 +258,7 @@ func (n *node) judgeLeases(mono time.Duration) {
 	suspects := n.replica.Suspects(mono, 100)
 	for i := range suspects {
 		s := &suspects[i]
-		s.Heard = !n.w.options.Bugs.NoWaiting && n.hasWaitingRenewal(s.Epoch, s.Seq)
+		s.Heard = n.hasWaitingRenewal(s.Epoch, s.Seq)
 		if l := n.w.oracle.leaseOf(s.Epoch); l != nil && n.w.oracle.parentIsSilent(n, l) {
 			n.w.oracle.noteWaiting(s.Epoch)
 		}
@@ -297,10 +295,6 @@ func (n *node) saveImage() {
 		return // the replica is still replaying the log
 	}
 	d := &n.disk
-	if d.saves > 0 && w.options.Bugs.PackAhead {
-		d.packed = n.replica.Renewals()
-		return
-	}
 	if d.records == nil {
 		d.records = make(map[string][]byte)
 	}

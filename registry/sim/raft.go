@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
-	"github.com/rollcall/rollcall/registry/core"
 )
 
 // raft is a node's part of the replicated log. The term, the vote and the log are
@@ -66,9 +65,6 @@ func (r *raft) reset(n *node) {
 	r.leading, r.leader = false, -1
 	r.heard, r.refused = n.w.now-1, n.w.now // a start counts as a message and a refused connection
 	r.commit, r.applied = n.replica.Index(), n.replica.ReplayFrom()
-	if n.w.options.Bugs.SkipReplay {
-		r.applied = n.replica.Index()
-	}
 	r.applying, r.beating, r.notifying = false, false, false
 }
 
@@ -188,9 +184,6 @@ func (n *node) advanceCommit() {
 	m := n.match
 	slices.Sort(m[:])
 	held := m[replicas/2]
-	if n.w.options.Bugs.CommitAlone {
-		held = n.match[n.id]
-	}
 	if held > n.commit && n.log[held-1].term == n.term {
 		n.setCommitted(held)
 		if !n.notifying {
@@ -250,9 +243,6 @@ func (n *node) sendHeartbeat() {
 		n.w.logf("%s has lost its quorum", n.name)
 		n.stepDown(n.term)
 		return
-	}
-	if n.w.options.Bugs.CommitAlone {
-		n.advanceCommit()
 	}
 	if n.w.now-n.asked >= n.w.p.election/8 {
 		n.broadcast(false)
@@ -457,12 +447,6 @@ func (n *node) propose(e *entry) bool {
 	n.stampEntry(e)
 	e.proposed = n.w.now
 	n.proposed = append(n.proposed, e)
-	if n.w.options.Bugs.AckBeforeCommit {
-		n.ackBeforeCommit(e)
-	}
-	if n.w.options.Bugs.MailBeforeCommit {
-		n.ackMailBeforeCommit(e)
-	}
 	if n.diskUntil > n.w.now || len(n.held) > 0 { // no entry overtakes those that wait
 		e.held = true
 		n.held = append(n.held, e)
@@ -481,13 +465,5 @@ func (n *node) releaseHeld() {
 			e.held = false
 			n.appendEntry(e)
 		}
-	}
-}
-
-func (n *node) ackBeforeCommit(e *entry) {
-	for _, r := range e.beats {
-		req := &n.w.requests[r]
-		req.code = core.OK
-		n.sendReply(r)
 	}
 }

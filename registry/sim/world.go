@@ -35,7 +35,7 @@
 //	go test ./registry/sim -run TestSeeds -seeds 100000 -v -timeout 1h
 //	go test ./registry/sim -run 'TestSeed$' -seed 42 -v  one seed, with its trace
 //
-// Bugs can be planted to show that the checkers catch them: see [Bugs].
+// The planted bugs of internal/tools/planted show that the checkers can fail.
 package sim
 
 import (
@@ -47,7 +47,6 @@ import (
 
 // Options say how a seed is run.
 type Options struct {
-	Bugs  Bugs
 	Trace bool // keep the last steps, to print them after a failure
 
 	// EndRecords limits the end records of the replicas; with 0 they keep all. It must be below 64,

@@ -49,7 +49,15 @@ func TestEverythingHappens(t *testing.T) {
 
 // A failure is reported with what came before it.
 func TestFailureHasATrace(t *testing.T) {
-	_, f := NewWorld().Run(1, Options{Trace: true, Bugs: Bugs{AckBeforeCommit: true}})
+	w := NewWorld()
+	if _, f := w.Run(1, Options{Trace: true}); f != nil {
+		t.Fatal(f)
+	}
+
+	w.nodes[0].crash()
+	w.checkFinalState()
+
+	f := w.failure
 	if f == nil || len(f.Trace) == 0 || len(f.Trace) > traceLength || f.Seed != 1 || f.At == 0 {
 		t.Errorf("%+v", f)
 	}

@@ -20,7 +20,7 @@ var leaves = layer{imports: []string{"internal/lib/*", "internal/protocol/*", "i
 // layers says what the source of each package may import, which must be in an earlier line. A name
 // that ends in /* stands for the packages under that folder. Tests may import from all earlier lines.
 const layers = `
-internal/tools/testenv internal/tools/flakes internal/tools/progress:
+internal/tools/testenv internal/tools/flakes internal/tools/planted internal/tools/progress:
 docs api/dashboard:
 api/wire:
 internal/advice: api/wire
