@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -9,10 +10,10 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/rollcall/rollcall/internal/boltpages"
 	"github.com/rollcall/rollcall/internal/memory"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -71,7 +72,7 @@ func (b *Backup) Close() error { return b.file.Close() }
 // working meanwhile, and a slow reader of the copy delays nothing. The error is
 // ErrNoRoom, or another one after which the caller may try again.
 func (s *Store) Backup() (*Backup, error) {
-	snapshot, err := s.machine.snapshot(&imageReader{backup: true})
+	snapshot, err := s.machine.snapshot(forBackup)
 	if errors.Is(err, errReplaying) {
 		return nil, fmt.Errorf("backup: %w, which needs a leader: try again when this node is ready; "+
 			"if most voters are lost permanently, stop it, copy its data directory, and run rollcall cluster recover", err)
@@ -80,16 +81,16 @@ func (s *Store) Backup() (*Backup, error) {
 		return nil, fmt.Errorf("backup: %w", err)
 	}
 	defer snapshot.Release()
-	snapshot.checkSpace = s.checkRoom
+	snapshot.CheckSpace = s.checkRoom
 	f, err := durable.NewSpool(s.cfg.Dir.path)
 	if err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}
-	if err := snapshot.writeTo(f); err != nil {
+	if err := snapshot.Stream(f); err != nil {
 		return nil, errors.Join(fmt.Errorf("backup: %w", err), f.Close())
 	}
-	size := snapshot.header.StreamSize()
-	return &Backup{io.NewSectionReader(f, 0, size), newBackupInfo(snapshot.header), f}, nil
+	size := snapshot.Header.StreamSize()
+	return &Backup{io.NewSectionReader(f, 0, size), newBackupInfo(snapshot.Header), f}, nil
 }
 
 // CheckBackup reads a whole backup of the given size. It verifies the checksums and
@@ -103,7 +104,8 @@ func CheckBackup(f io.ReaderAt, size int64) (BackupInfo, error) {
 // checkBackupWithin is CheckBackup for a node. It refuses a backup that exceeds the node's memory.
 func checkBackupWithin(f io.ReaderAt, size int64, limit memory.Limit) (BackupInfo, error) {
 	info, err := checkBackup(f, size, func(f io.ReaderAt, size int64) error {
-		return checkLoadable(f, size, &heapGuard{limit: limit})
+		guard := heapGuard{limit: limit}
+		return statedb.LoadCopy(f, size, registry.NewReplica("check"), guard.admitRecord)
 	})
 	if errors.Is(err, ErrNoMemory) {
 		err = fmt.Errorf("%w (%s in all): give the nodes more memory, or restore it into a new cluster", ErrNoMemory, humanize.IBytes(uint64(limit)))
@@ -115,11 +117,7 @@ func checkBackupWithin(f io.ReaderAt, size int64, limit memory.Limit) (BackupInf
 // and missing records, but not records that contradict each other.
 func ScanBackup(f io.ReaderAt, size int64) (BackupInfo, error) {
 	return checkBackup(f, size, func(f io.ReaderAt, size int64) error {
-		check := &imageCheck{foreign: true}
-		if err := boltpages.Verify(f, size, check.visit); err != nil {
-			return err
-		}
-		return check.finish()
+		return statedb.VerifyCopy(context.Background(), f, size)
 	})
 }
 
@@ -188,52 +186,6 @@ func checkFrame(f io.ReaderAt, size int64) (format.FrameHeader, error) {
 		err = errNotBackup
 	}
 	return h, err
-}
-
-// checkLoadable verifies each page and record of a copy of state.db, and loads them
-// into a temporary replica.
-func checkLoadable(f io.ReaderAt, size int64, guard *heapGuard) error {
-	check := &imageCheck{foreign: true}
-	r := registry.NewReplica("check")
-	var renewals []byte
-	visit := func(bucket string, key, value []byte) error {
-		if err := guard.admitRecord(); err != nil {
-			return err
-		}
-		if err := check.visit(bucket, key, value); err != nil {
-			return err
-		}
-		if bucket == format.RenewalsBucket {
-			data, err := format.DecodeChunk(check.chunks-1, check.head.Generation, value)
-			renewals = append(renewals, data...)
-			return err
-		}
-		return loadStoredRecord(r, bucket, key, value)
-	}
-	if err := boltpages.Verify(f, size, visit); err != nil {
-		return err
-	}
-	if err := check.finish(); err != nil {
-		return err
-	}
-	if len(renewals) > 0 {
-		if err := r.LoadRenewals(renewals); err != nil {
-			return err
-		}
-	}
-	return r.Loaded()
-}
-
-func loadStoredRecord(r *registry.Replica, bucket string, key, stored []byte) error {
-	kind, ok := format.ParseKind(bucket)
-	if !ok {
-		return nil // the head record
-	}
-	value, err := format.DecodeRecord(kind, key, stored)
-	if err != nil {
-		return err
-	}
-	return r.Load(kind, key, value)
 }
 
 // ErrNoRoom is returned when the disk has too little free space for the operation.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -179,7 +180,7 @@ func TestARestoreDiesWithItsLeader(t *testing.T) {
 }
 
 // TestANodeStartsAmidTheRestores: a node that stops during a restore finds the pieces
-// that came before in its log, even if its image was written in between.
+// that came before in its log, even if its state DB was written in between.
 func TestANodeStartsAmidTheRestores(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "n1", "n2", "n3")
@@ -272,12 +273,12 @@ func TestASoundCopyOfNonsenseIsRefused(t *testing.T) {
 	for _, payload := range [][]byte{nil, []byte("nothing"), nonsense[:len(nonsense)/2]} {
 		h := h
 		h.Length = uint64(len(payload))
-		if _, err := s.Upload(bytes.NewReader(frameOf(t, h, payload))); !errors.Is(err, ErrBackup) {
+		if _, err := s.Upload(bytes.NewReader(storetest.Frame(t, h, payload))); !errors.Is(err, ErrBackup) {
 			t.Errorf("%d bytes: %v", len(payload), err)
 		}
 	}
 	h.Backup = format.BackupHead{}
-	if _, err := s.Upload(bytes.NewReader(frameOf(t, h, copied))); !errors.Is(err, ErrBackup) {
+	if _, err := s.Upload(bytes.NewReader(storetest.Frame(t, h, copied))); !errors.Is(err, ErrBackup) {
 		t.Errorf("without a backup's header: %v", err)
 	}
 }
@@ -332,7 +333,7 @@ func TestBackupsGoOnWhileEverythingMoves(t *testing.T) {
 			if b, err = s.Backup(); err == nil {
 				_, err = CheckBackup(b.file, b.Info.Bytes)
 				err = errors.Join(err, b.Close())
-			} else if errors.Is(err, errReplaced) || errors.Is(err, errReplaying) {
+			} else if errors.Is(err, statedb.ErrReplaced) || errors.Is(err, errReplaying) {
 				err = nil
 			}
 		}

@@ -4,13 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
@@ -53,7 +53,7 @@ func TestCompactionKeepsWhatIsWrittenMeanwhile(t *testing.T) {
 			epochs := fill(t, s, 10)
 			propose(t, s, send(1), send(2))
 			must(t, s.Snapshot())
-			must(t, s.image.compact(t.Context(), func(uint64) error {
+			must(t, s.stateDB.Compact(t.Context(), func(uint64) error {
 				propose(t, s, ack(1), send(3), renew(epochs[0], 50), &registry.Evict{NS: "default", ID: "web-1"})
 				sendBacklog(t, s, 1000, 1000+backlog)
 				return s.Snapshot() // also replaces the packed renewals
@@ -72,9 +72,6 @@ func TestCompactionKeepsWhatIsWrittenMeanwhile(t *testing.T) {
 			}
 			if value, _ := again.log.Get([]byte("value")); string(value) != "new" {
 				t.Errorf("Raft's value is %q", value)
-			}
-			if s.image.db.NoSync {
-				t.Error("the compacted state.db is not synced")
 			}
 		})
 	}
@@ -96,7 +93,7 @@ func TestCompactionsBesideWritersAndReaders(t *testing.T) {
 		})
 		fits := func(uint64) error { return nil }
 		for running := true; running; {
-			if err := errors.Join(s.image.compact(t.Context(), fits), s.log.Compact(t.Context(), fits)); err != nil {
+			if err := errors.Join(s.stateDB.Compact(t.Context(), fits), s.log.Compact(t.Context(), fits)); err != nil {
 				t.Error(err)
 			}
 			select {
@@ -124,7 +121,7 @@ func TestANodeOutlivesTheDeletionOfACompactedCopy(t *testing.T) {
 			return nil
 		})
 		fits := func(uint64) error { return nil }
-		for _, err := range []error{s.image.compact(t.Context(), fits), s.log.Compact(t.Context(), fits)} {
+		for _, err := range []error{s.stateDB.Compact(t.Context(), fits), s.log.Compact(t.Context(), fits)} {
 			if !errors.Is(err, os.ErrNotExist) {
 				t.Errorf("the compaction ended with %v", err)
 			}
@@ -138,13 +135,13 @@ func TestANodeOutlivesTheDeletionOfACompactedCopy(t *testing.T) {
 func TestCompactionDoesNotUndoAnInstalledSnapshot(t *testing.T) {
 	source, m := newMachine(t), newMachine(t)
 	source.apply(t, 9, send(1))
-	snapshot, err := source.snapshot(new(imageReader))
+	snapshot, err := source.snapshot(forRaft)
 	must(t, err)
 	defer snapshot.Release()
 	var stream sink
-	must(t, snapshot.writeTo(&stream))
-	err = m.image.compact(t.Context(), func(uint64) error { return m.restoreSnapshot(&stream, 0) })
-	if !errors.Is(err, errReplaced) || storetest.Spools(t, filepath.Dir(m.image.path)) != 0 {
+	must(t, snapshot.Stream(&stream))
+	err = m.stateDB.Compact(t.Context(), func(uint64) error { return m.restoreSnapshot(&stream, 0) })
+	if !errors.Is(err, statedb.ErrReplaced) || storetest.Spools(t, m.stateDB.Dir()) != 0 {
 		t.Errorf("the compaction ended with %v", err)
 	}
 	m.hasBody(t, 1, true)
@@ -153,14 +150,14 @@ func TestCompactionDoesNotUndoAnInstalledSnapshot(t *testing.T) {
 func TestABackupOutlivesACompaction(t *testing.T) {
 	m := newMachine(t)
 	m.apply(t, 1, send(1))
-	snapshot, err := m.snapshot(&imageReader{backup: true})
+	snapshot, err := m.snapshot(forBackup)
 	must(t, err)
 	defer snapshot.Release()
 	m.apply(t, 2, ack(1))
 	must(t, m.flush())
-	must(t, m.image.compact(t.Context(), func(uint64) error { return nil }))
+	must(t, m.stateDB.Compact(t.Context(), func(uint64) error { return nil }))
 	var stream sink
-	must(t, snapshot.writeTo(&stream))
+	must(t, snapshot.Stream(&stream))
 	other := newMachine(t)
 	must(t, other.restoreSnapshot(&stream, 0))
 	other.hasBody(t, 1, true)

@@ -16,12 +16,11 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/lib/disk"
-	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
-	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
@@ -59,17 +58,16 @@ const (
 	nodeName      = "node.json"
 	logName       = raftlog.FileName
 	journalName   = raftlog.JournalName
-	imageName     = "state.db"
 	snapshotsName = "snapshots"
 )
 
 // Dir is an open and verified data directory. No other process can use it until Close.
 type Dir struct {
-	path  string
-	lock  io.Closer
-	disk  *watchdog.Watchdog
-	log   *raftlog.Store
-	image *image
+	path    string
+	lock    io.Closer
+	disk    *watchdog.Watchdog
+	log     *raftlog.Store
+	stateDB *statedb.DB
 	// snapshot is the newest snapshot that was found at the start; zero if there was
 	// none.
 	snapshot  raft.SnapshotMeta
@@ -263,8 +261,8 @@ func (d *Dir) close() error {
 	if d.log != nil {
 		errs = append(errs, d.log.Close())
 	}
-	if d.image != nil {
-		errs = append(errs, d.image.close(), restoreOwner(d.path))
+	if d.stateDB != nil {
+		errs = append(errs, d.stateDB.Close(), restoreOwner(d.path))
 	}
 	return errors.Join(append(errs, d.lock.Close())...)
 }
@@ -289,7 +287,7 @@ func ensureNodeFile(dir, node string) (nodeFile, error) {
 }
 
 // dataFiles lists all that a data directory may hold besides node.json and temporary files.
-var dataFiles = []string{logName, journalName, imageName, snapshotsName, caughtUpName, appliedName, originName, seatsName, securedName}
+var dataFiles = []string{logName, journalName, statedb.FileName, snapshotsName, caughtUpName, appliedName, originName, seatsName, securedName}
 
 // checkEmptyDir refuses a directory that has no node.json but other files.
 func checkEmptyDir(dir string) error {
@@ -329,10 +327,7 @@ func completeDir(dir string, f *nodeFile) error {
 func creationSteps(dir string, f *nodeFile) []func() error {
 	return []func() error{
 		func() error { return raftlog.Create(dir, f.owner()) },
-		func() error {
-			h := format.StateHead{FileOwner: f.owner()}
-			return boltfile.Create(filepath.Join(dir, imageName), h.Encode(), format.RenewalsBucket)
-		},
+		func() error { return statedb.Create(dir, f.owner()) },
 		func() error { return durable.MakeDir(filepath.Join(dir, snapshotsName)) },
 		func() error {
 			f.Complete = true

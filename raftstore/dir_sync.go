@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
@@ -23,7 +24,7 @@ const metaBytes = 2 * 64 << 10
 func (d *Dir) syncFiles() error {
 	snapshots := filepath.Join(d.path, snapshotsName)
 	err := errors.Join(
-		syncDB(filepath.Join(d.path, logName)), syncDB(filepath.Join(d.path, imageName)),
+		syncDB(filepath.Join(d.path, logName)), syncDB(filepath.Join(d.path, statedb.FileName)),
 		durable.SyncDir(filepath.Join(snapshots, d.snapshot.ID)), durable.SyncDir(snapshots), durable.SyncDir(d.path),
 	)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/rollcall/rollcall/internal/tools/testenv"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
 
 // dirtyPages returns how many pages of a file are in the page cache only.
@@ -46,7 +47,7 @@ func TestStartSyncsWhatAKilledProcessLeft(t *testing.T) {
 
 	path := copyUnsynced(t, crashedWithJournal(t))
 	openDir(t, path)
-	for _, name := range []string{logName, imageName, journalName} {
+	for _, name := range []string{logName, statedb.FileName, journalName} {
 		if n := dirtyPages(t, filepath.Join(path, name)); n > 0 {
 			t.Errorf("%d pages of %s are not synced", n, name)
 		}

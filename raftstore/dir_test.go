@@ -12,6 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
@@ -52,7 +53,7 @@ func TestFirstStartIsDurableAndKept(t *testing.T) {
 	if d.Identity() != id || d.Promise() != p {
 		t.Fatalf("after a restart: %+v, %+v", d.Identity(), d.Promise())
 	}
-	for _, name := range []string{logName, imageName, nodeName, snapshotsName} {
+	for _, name := range []string{logName, statedb.FileName, nodeName, snapshotsName} {
 		if _, err := os.Stat(filepath.Join(path, name)); err != nil {
 			t.Error(err)
 		}
@@ -70,7 +71,7 @@ func TestFirstStartSurvivesCrashes(t *testing.T) {
 			must(t, step())
 		}
 		// A crash within a step leaves files like these.
-		must(t, os.WriteFile(filepath.Join(path, imageName+durable.TempSuffix), []byte("half"), 0o600))
+		must(t, os.WriteFile(filepath.Join(path, statedb.FileName+durable.TempSuffix), []byte("half"), 0o600))
 		must(t, os.WriteFile(filepath.Join(path, nodeName+durable.TempSuffix), nil, 0o600))
 		d := openDir(t, path)
 		if d.Identity().Incarnation != f.Incarnation {
@@ -111,13 +112,13 @@ var wrongFiles = []struct {
 }{
 	{"node.json missing", remove(nodeName), nodeName},
 	{"raft.db missing", remove(logName), logName},
-	{"state.db missing", remove(imageName), imageName},
+	{"state.db missing", remove(statedb.FileName), statedb.FileName},
 	{"snapshots missing", remove(snapshotsName), snapshotsName},
 	{"node.json emptied", empty(nodeName), nodeName},
 	{"raft.db emptied", empty(logName), logName},
-	{"state.db emptied", empty(imageName), imageName},
+	{"state.db emptied", empty(statedb.FileName), statedb.FileName},
 	{"raft.db foreign", foreign(logName), logName},
-	{"state.db foreign", foreign(imageName), imageName},
+	{"state.db foreign", foreign(statedb.FileName), statedb.FileName},
 	{"node.json foreign", foreign(nodeName), logName},
 	{"databases swapped", swap, logName},
 	{"node.json edited", edit, nodeName},
@@ -150,7 +151,7 @@ func foreign(name string) func(string, string) error {
 }
 
 func swap(path, _ string) error {
-	a, b, c := filepath.Join(path, logName), filepath.Join(path, imageName), filepath.Join(path, "x")
+	a, b, c := filepath.Join(path, logName), filepath.Join(path, statedb.FileName), filepath.Join(path, "x")
 	return errors.Join(os.Rename(a, c), os.Rename(b, a), os.Rename(c, b))
 }
 

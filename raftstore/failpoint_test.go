@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
 
 // failingAt says in what kind of directory a failpoint is reached, and how often at
@@ -58,7 +59,7 @@ func where(point string) failingAt {
 
 // halfInstalled returns a directory as a crash leaves it after a snapshot has arrived
 // and before it is installed: state.db is older than the snapshot.
-func halfInstalled(t *testing.T, a *acknowledged) string { return older(t, a, imageName) }
+func halfInstalled(t *testing.T, a *acknowledged) string { return older(t, a, statedb.FileName) }
 
 // superseded returns a directory as a crash leaves it after a snapshot was installed
 // and before the entries that it replaces are removed: the log ends before the

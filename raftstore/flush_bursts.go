@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -39,7 +40,7 @@ func (m *machine) noteFlushHint(hint registry.FlushHint) {
 // spread over the pages of state.db, so each flush would rewrite the same pages, with CPU time that
 // the entries need.
 func (m *machine) postponesFlush() bool {
-	size, now := m.image.queue.size(), m.monotonicNow()
+	size, now := m.stateDB.QueuedBytes(), m.monotonicNow()
 
 	// The flush begins a few captures before flushIfLarge would hold up Raft.
 	if m.muchHistory.lasts(now) && size < 7*m.flushBytes/2 {
@@ -59,7 +60,7 @@ func (m *machine) captureIfLarge() {
 			return
 		}
 	}
-	m.captureLocked(nil)
+	m.captureLocked()
 }
 
 // capturePart captures a part of a long history, and reports whether another should follow. It gives up
@@ -69,9 +70,9 @@ func (m *machine) capturePart() (more bool) {
 	if history < 2*step || history >= maxHistory*m.flushBytes*4/3 || m.replacing.Load() {
 		return false
 	}
-	c := &capture{isPart: true}
+	c := &statedb.Capture{IsPart: true}
 	m.parts = append(m.parts, c)
-	return m.replica.FlushHistory(step, c.addChange)
+	return m.replica.FlushHistory(step, c.Add)
 }
 
 // lockForCapture takes the lock once little history is left to capture.

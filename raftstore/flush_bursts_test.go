@@ -42,7 +42,7 @@ func expireInMass(t *testing.T, kept uint32, check func(*machine)) *machine {
 func checkStored(t *testing.T, m *machine, index uint64) {
 	t.Helper()
 	r := registry.NewReplica("n1")
-	must(t, loadImage(m.image.db, r))
+	must(t, m.stateDB.Load(r))
 	if r.Index() != index || index == m.replica.Index() && r.Digest() != m.replica.Digest() {
 		t.Fatalf("state.db has index %d, want %d; digest %x, the replica's %x", r.Index(), index, r.Digest(), m.replica.Digest())
 	}
@@ -50,7 +50,7 @@ func checkStored(t *testing.T, m *machine, index uint64) {
 
 func TestHistoryOfMassExpiryIsCapturedAfterwardsInParts(t *testing.T) {
 	m := expireInMass(t, 300, func(m *machine) {
-		if m.image.queue.size() > 0 || len(m.parts) > 0 {
+		if m.stateDB.QueuedBytes() > 0 || len(m.parts) > 0 {
 			t.Fatalf("entry %d was captured", m.applied.Load())
 		}
 	})
@@ -61,16 +61,24 @@ func TestHistoryOfMassExpiryIsCapturedAfterwardsInParts(t *testing.T) {
 	if len(m.parts) != 15 {
 		t.Fatalf("%d parts after 15 entries", len(m.parts))
 	}
-	must(t, m.image.writeQueue())
+	must(t, m.stateDB.Flush())
 	checkStored(t, m, 2)
 
-	m.captureChanges(nil)
-	for _, c := range m.image.queue.list {
-		if c.size > 2*m.flushBytes/flushSteps {
-			t.Errorf("one capture has %d bytes", c.size)
-		}
+	m.lockForCapture()
+	var sizes []int
+	inParts := 0
+	for _, part := range m.parts {
+		sizes = append(sizes, part.Size())
+		inParts += part.Size()
 	}
-	m.flushBytes = m.image.queue.size() / 5
+	m.captureLocked()
+	m.mu.Unlock()
+	sizes = append(sizes, m.stateDB.QueuedBytes()-inParts)
+	if got, most := slices.Max(sizes), 2*m.flushBytes/flushSteps; got > most {
+		t.Errorf("got a capture of %d bytes, want at most %d", got, most)
+	}
+
+	m.flushBytes = m.stateDB.QueuedBytes() / 5
 	m.flushIfLarge() // must not hold up Raft
 	checkStored(t, m, 2)
 	must(t, m.flush())
@@ -91,7 +99,7 @@ func TestRestoreDropsCapturedParts(t *testing.T) {
 	m := expireInMass(t, 300, func(*machine) {})
 	m.capturePart()
 	m.setReplica(m.newReplica(), 100, 1, nil)
-	if m.queueCapture(nil); m.image.queue.sizeOfParts() > 0 {
+	if m.queueCapture(nil); m.stateDB.QueuedPartBytes() > 0 {
 		t.Error("records of the old replica are queued")
 	}
 }

@@ -1,10 +1,8 @@
 package raftstore
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -14,7 +12,6 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/goleak"
 
-	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
@@ -138,14 +135,3 @@ func digest(s *Store) (d uint64, index uint64) {
 
 func isNotLeader(err error) bool     { return errors.Is(err, ErrNotLeader) }
 func isIndeterminate(err error) bool { return errors.Is(err, ErrIndeterminate) }
-
-func frameOf(t testing.TB, h format.FrameHeader, payload []byte) []byte {
-	t.Helper()
-	var b bytes.Buffer
-	h.Length = uint64(len(payload))
-	must(t, format.WriteFrame(&b, h, func(w io.Writer) (int64, error) {
-		n, err := w.Write(payload)
-		return int64(n), err
-	}))
-	return b.Bytes()
-}

@@ -5,24 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
-	bolt "go.etcd.io/bbolt"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
-	"github.com/rollcall/rollcall/internal/memory"
-	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/chanlock"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
-	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
-	"github.com/rollcall/rollcall/registry"
 )
 
 // snapshotReceiver receives the snapshots that a leader sends, before Raft sees them.
@@ -44,10 +38,10 @@ type snapshotReceiver struct {
 
 // receivedSnapshot is a snapshot that arrives or has arrived.
 type receivedSnapshot struct {
-	request *raft.InstallSnapshotRequest
-	sink    *checkedSink // nil after Raft took it
-	id      string       // id of the snapshot
-	image   string       // file with the received state.db, until it is put in place
+	request   *raft.InstallSnapshotRequest
+	sink      *checkedSink // nil after Raft took it
+	id        string       // id of the snapshot
+	statePath string       // file with the received state.db, until it is put in place
 }
 
 func newSnapshotReceiver(s *Store, t raft.Transport) *snapshotReceiver {
@@ -157,12 +151,12 @@ func (in *snapshotReceiver) saveSnapshot(r *receivedSnapshot, source io.Reader) 
 		return err
 	}
 	defer kept.Close()
-	image, err := durable.NewSpool(s.cfg.Dir.path)
+	spool, err := durable.NewSpool(s.cfg.Dir.path)
 	if err != nil {
 		return err
 	}
-	defer image.File.Close()
-	r.image, sink.check.Copy = image.Name(), image
+	defer spool.File.Close()
+	r.statePath, sink.check.Copy = spool.Name(), spool
 	buffer := make([]byte, 1<<20)
 	for left, unsynced := req.Size, 0; left > 0; {
 		n, err := io.ReadFull(source, buffer[:min(left, int64(len(buffer)))])
@@ -181,7 +175,7 @@ func (in *snapshotReceiver) saveSnapshot(r *receivedSnapshot, source io.Reader) 
 			if _, err := sink.Write(buffer[:n]); err != nil || !sync {
 				return err
 			}
-			return errors.Join(image.Sync(), kept.Sync())
+			return errors.Join(spool.Sync(), kept.Sync())
 		})
 		if err == nil {
 			err = sink.check.Err
@@ -205,7 +199,7 @@ func (in *snapshotReceiver) installSnapshot(ctx context.Context, r *receivedSnap
 	if own := m.clusterID(); own != "" && h.ClusterID != "" && h.ClusterID != own {
 		return answer, fmt.Errorf("the snapshot belongs to cluster %s, not to %s", h.ClusterID, own)
 	}
-	next, err := m.image.prepareFile(r.image, h, m.newInstallRequest())
+	next, err := m.prepareFile(r.statePath, h, m.newInstallRequest())
 	if err != nil {
 		return answer, fmt.Errorf("read snapshot: %w", err)
 	}
@@ -214,7 +208,7 @@ func (in *snapshotReceiver) installSnapshot(ctx context.Context, r *receivedSnap
 	defer func() {
 		in.setReady(nil)
 		if left := m.prepared.Swap(nil); left != nil {
-			err = errors.Join(err, left.db.Close())
+			err = errors.Join(err, left.file.Close())
 		}
 	}()
 	return in.store.gate.Install(ctx, r.request), nil
@@ -290,8 +284,8 @@ func (in *snapshotReceiver) discard(r *receivedSnapshot) error {
 	if sink != nil {
 		errs = append(errs, sink.Cancel())
 	}
-	if r.image != "" {
-		if err := os.Remove(r.image); !errors.Is(err, os.ErrNotExist) { // the file is gone if it became state.db
+	if r.statePath != "" {
+		if err := os.Remove(r.statePath); !errors.Is(err, os.ErrNotExist) { // the file is gone if it became state.db
 			errs = append(errs, err)
 		}
 	}
@@ -312,182 +306,4 @@ func (s *arrivedSink) ReadFrom(io.Reader) (int64, error) { return s.size, nil }
 // the received one.
 func (s *arrivedSink) Write([]byte) (int, error) {
 	return 0, errors.New("a snapshot with the same index has just arrived from the leader")
-}
-
-// takePreparedImage returns the prepared state of the snapshot with that header, nil if
-// there is none.
-func (m *machine) takePreparedImage(h format.FrameHeader) *preparedImage {
-	next := m.prepared.Load()
-	if next == nil || next.header != h || !m.prepared.CompareAndSwap(next, nil) {
-		return nil
-	}
-	return next
-}
-
-// installRequest describes a snapshot that is to be installed.
-type installRequest struct {
-	source     io.Reader
-	minIndex   uint64                   // the index of the snapshot, if the header has a lower one
-	clusterID  string                   // the cluster that it must belong to; "" for any
-	newReplica func() *registry.Replica // returns an empty replica
-	memory     memory.Limit             // within which prepareFile loads the replica
-	// restart changes the loaded replica before the image is used. May be nil.
-	restart func(*registry.Replica)
-}
-
-// prepare receives, verifies and loads the state in a snapshot. The old file stays until
-// machine.replaceState has made the new one durable under its final name.
-func (m *image) prepare(a installRequest) (*preparedImage, error) {
-	h, err := m.receiveFile(a.source, a.clusterID)
-	if err != nil {
-		return nil, fmt.Errorf("receive snapshot: %w", err)
-	}
-	next, err := m.prepareFile(m.path+durable.TempSuffix, h, a)
-	if err != nil {
-		return nil, fmt.Errorf("read snapshot: %w", err)
-	}
-	return next, nil
-}
-
-// preparedImage is a state.db that was received, verified and loaded. It only has to
-// replace the present one.
-type preparedImage struct {
-	path    string
-	header  format.FrameHeader // header of the snapshot that contained it
-	db      *bolt.DB
-	mapping int64 // see image.mapping
-	head    format.StateHead
-	request installRequest
-	replica *registry.Replica // nil if it did not fit beside the present one
-}
-
-// replaceWith replaces the present file with the prepared one.
-func (m *image) replaceWith(next *preparedImage, put func()) error {
-	failpoint.At("install snapshot", "adopted")
-	err := m.disk.WriteInBackground("install snapshot", func() error { return m.swapFile(next, put) })
-	if err != nil {
-		return errors.Join(fmt.Errorf("install snapshot: %w", err), next.db.Close())
-	}
-	return nil
-}
-
-// receiveFile copies the state.db in a stream to a file beside the present one, and
-// syncs it. Each piece is a separate call to the disk, because the watchdog's time
-// limit is for a disk that stalls, not for copying gigabytes. The stream comes from a
-// file on the same disk, never from the network.
-func (m *image) receiveFile(source io.Reader, clusterID string) (h format.FrameHeader, err error) {
-	var f *os.File
-	err = m.runCopyStep(func() (err error) {
-		h, f, err = beginCopy(source, m.path+durable.TempSuffix, clusterID)
-		return err
-	})
-	if err != nil {
-		return h, err
-	}
-	defer f.Close()
-	return h, format.ReadFrame(source, h, f, func(piece func() error) error {
-		return m.runCopyStep(func() error {
-			if err := piece(); err != nil {
-				return err
-			}
-			return f.Sync()
-		})
-	})
-}
-
-// runCopyStep runs one step of a copy under the watchdog. An invalid stream does not
-// count as an error of the disk.
-func (m *image) runCopyStep(step func() error) (err error) {
-	failed := m.disk.WriteInBackground("receive snapshot", func() error {
-		err = step()
-		if _, ok := errors.AsType[*fs.PathError](err); ok {
-			return err
-		}
-		return nil
-	})
-	if err == nil {
-		err = failed
-	}
-	return err
-}
-
-// beginCopy reads the header of a stream, and creates the file for the copy of state.db
-// that follows.
-func beginCopy(source io.Reader, path, clusterID string) (h format.FrameHeader, f *os.File, err error) {
-	if h, err = format.ReadHeader(source); err != nil {
-		return h, nil, err
-	}
-	if clusterID != "" && h.ClusterID != "" && h.ClusterID != clusterID {
-		return h, nil, fmt.Errorf("the snapshot belongs to cluster %s, not to %s", h.ClusterID, clusterID)
-	}
-	f, err = os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
-	return h, f, err
-}
-
-// prepareFile verifies a received file, makes this node its owner and loads it. The
-// watchdog does not time this work, because the time to read the whole file has no
-// useful limit.
-func (m *image) prepareFile(path string, h format.FrameHeader, a installRequest) (*preparedImage, error) {
-	check := &imageCheck{owner: m.owner, foreign: true}
-	if err := boltfile.Verify(path, check.visit, check.finish); err != nil {
-		return nil, err
-	}
-	next := &preparedImage{path: path, header: h, head: check.head, request: a}
-	next.head.Index, next.head.Renewals = max(next.head.Index, h.Index, a.minIndex), max(next.head.Renewals, a.minIndex)
-	var err error
-	if next.db, next.mapping, err = boltfile.OpenGrowable(path); err != nil { // also reads every page
-		return nil, err
-	}
-	if err := next.load(a.memory); err != nil && !errors.Is(err, ErrNoMemory) {
-		return nil, errors.Join(err, next.db.Close())
-	}
-	return next, nil
-}
-
-// load loads the file into a new replica, and writes its new head. It returns ErrNoMemory, and has
-// changed nothing, if the replica does not fit into limit.
-func (p *preparedImage) load(limit memory.Limit) error {
-	r := p.request.newReplica()
-	if err := loadImageWithin(p.db, r, limit); err != nil {
-		return err
-	}
-
-	p.replica = r
-	return p.db.Update(func(tx *bolt.Tx) error {
-		if err := p.request.restartReplica(r, &imageWriter{tx: tx, head: &p.head}); err != nil {
-			return err
-		}
-		return tx.Bucket([]byte(format.HeadBucket)).Put(format.HeadKey, p.head.Encode())
-	})
-}
-
-// restartReplica calls restart with the loaded replica, and writes the changes to the
-// image.
-func (a *installRequest) restartReplica(r *registry.Replica, w *imageWriter) error {
-	if a.restart == nil {
-		return nil
-	}
-	a.restart(r)
-	w.head.Index = a.minIndex // the index of the restore replaces the one in the backup
-	c := &capture{index: a.minIndex, renewals: r.Renewals()}
-	r.Flush(c.addChange)
-	return w.writeCaptures(c)
-}
-
-// swapFile renames the received file to state.db, and makes it and its replica the
-// current ones.
-func (m *image) swapFile(next *preparedImage, put func()) error {
-	m.writeLock.Lock()
-	defer m.writeLock.Unlock()
-	m.swapLock.Lock()
-	defer m.swapLock.Unlock()
-	m.queue.clear()
-	if err := durable.Rename(next.path, m.path); err != nil {
-		return err
-	}
-	failpoint.At("install snapshot", "inside")
-	m.useFile(next.db, next.mapping)
-	m.setHead(next.head)
-	put()
-	return nil
 }

@@ -1,8 +1,6 @@
 package raftstore
 
 import (
-	"bytes"
-	"context"
 	"errors"
 	"io"
 	"testing"
@@ -11,48 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
-	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
-
-// slowStream takes a fixed time for each piece of a copy.
-type slowStream struct {
-	io.Reader
-	piece time.Duration
-}
-
-func (s slowStream) Read(p []byte) (int, error) {
-	n, err := s.Reader.Read(p)
-	<-time.After(s.piece * time.Duration(n) / format.CopyPiece)
-	return n, err
-}
-
-// TestALongCopyIsNoHang: the time limit applies to each piece, not to the whole copy.
-func TestALongCopyIsNoHang(t *testing.T) {
-	stream := frameOf(t, format.FrameHeader{Index: 9}, make([]byte, 3*format.CopyPiece))
-	for _, copying := range []struct {
-		piece time.Duration
-		fatal int
-	}{{watchdog.BackgroundTimeout * 2 / 3, 0}, {watchdog.BackgroundTimeout * 3 / 2, 1}} {
-		synctest.Test(t, func(t *testing.T) {
-			m, fatal := newMachine(t).image, 0
-			m.disk.OnFatal = func(error) { fatal++ }
-			done := make(chan error, 1)
-			go func() {
-				_, err := m.receiveFile(slowStream{bytes.NewReader(stream), copying.piece}, "")
-				done <- err
-			}()
-			ctx, cancel := context.WithTimeout(t.Context(), 5*watchdog.BackgroundTimeout)
-			defer cancel()
-			m.disk.Watch(ctx)
-			must(t, <-done)
-			if fatal != copying.fatal {
-				t.Errorf("%v for a piece: fatal %d times, want %d", copying.piece, fatal, copying.fatal)
-			}
-		})
-	}
-}
 
 // TestAnInstallationWaitsForNoReader: a reader of the old file, such as a backup,
 // neither delays an installation nor loses the file.

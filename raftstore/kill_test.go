@@ -15,6 +15,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 )
@@ -86,7 +87,7 @@ func snapshotForEver(s *Store) {
 func compactForEver(s *Store) {
 	ctx := context.Background()
 	for backoff.Sleep(ctx, 10*time.Millisecond) {
-		if err := errors.Join(s.reportCompaction(imageName, s.compact(imageName, func() error { return s.image.compact(ctx, s.checkFits) })),
+		if err := errors.Join(s.reportCompaction(statedb.FileName, s.compact(statedb.FileName, func() error { return s.stateDB.Compact(ctx, s.checkFits) })),
 			s.reportCompaction(logName, s.compact(logName, func() error { return s.log.Compact(ctx, s.checkFits) }))); err != nil {
 			fmt.Println("error", err)
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/memory"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -31,7 +32,7 @@ type machine struct {
 	node      string
 	protect   []registry.Protection
 	start     time.Time // origin of the monotonic clock that the replica is given
-	image     *image
+	stateDB   *statedb.DB
 	clusterID func() string            // returns the cluster id, "" if it is not known yet
 	saveRules func(rules uint32) error // called when the rules level rises, before any state of that level is stored
 
@@ -56,9 +57,9 @@ type machine struct {
 	term        uint64 // of the last applied entry
 	broken      error  // the error after which no entry is applied any more
 	lastRestore finishedRestore
-	parts       []*capture // of history; they are queued with the next capture, without which they are inconsistent
+	parts       []*statedb.Capture // of history; they are queued with the next capture, without which they are inconsistent
 	// replacing is true while a snapshot is being installed. Changes of the old replica
-	// must then not be written to the image of the new one. It may be read without the lock.
+	// must then not be written to the state DB of the new one. It may be read without the lock.
 	replacing atomic.Bool
 
 	// replayed is the last entry of Store.replay, until Raft has repeated it; then 0. Used by Raft's goroutine only.
@@ -71,7 +72,7 @@ type machine struct {
 
 	// prepared is the state of the snapshot that Raft is about to install, loaded in
 	// advance by snapshotReceiver; nil if there is none.
-	prepared atomic.Pointer[preparedImage]
+	prepared atomic.Pointer[preparedState]
 
 	applied, revision atomic.Uint64
 	rules             atomic.Uint32 // rules level of the replica
@@ -168,7 +169,7 @@ func (m *machine) applyEntry(l *raft.Log) any {
 }
 
 // applyCommand decodes an entry and applies it to the replica. After a start Raft
-// replays entries that the image contains already, except their renewals. So only the
+// replays entries that the state DB contains already, except their renewals. So only the
 // renewals of these entries are decoded.
 func (m *machine) applyCommand(l *raft.Log) (*registry.Outcome, error) {
 	decode := registry.DecodeEntry
@@ -231,8 +232,8 @@ func (m *machine) stopApplying(err error) error {
 // flushes in this goroutine and so slows down Raft, which bounds the memory for waiting
 // changes.
 func (m *machine) flushIfLarge() {
-	switch size := m.image.queue.size(); {
-	case size >= 4*m.flushBytes && size-min(m.image.queue.sizeOfParts(), maxHistory*m.flushBytes) >= 4*m.flushBytes:
+	switch size := m.stateDB.QueuedBytes(); {
+	case size >= 4*m.flushBytes && size-min(m.stateDB.QueuedPartBytes(), maxHistory*m.flushBytes) >= 4*m.flushBytes:
 		_ = m.flush() // the watchdog has handled the error
 	case size >= m.flushBytes && m.requestFlush != nil:
 		m.requestFlush()
@@ -241,29 +242,23 @@ func (m *machine) flushIfLarge() {
 
 // flush writes the changes since the last flush to state.db, except renewals.
 func (m *machine) flush() error {
-	m.captureChanges(nil)
-	return m.image.writeQueue()
+	m.captureChanges()
+	return m.stateDB.Flush()
 }
 
-// captureChanges queues the changes since the last capture for state.db. With a reader
-// it also queues the packed renewals, and does so even if nothing changed. While the
-// replica is being replaced it queues nothing, and the reader gets an error.
-func (m *machine) captureChanges(r *imageReader) format.FrameHeader {
+// captureChanges queues the changes since the last capture for state.db.
+func (m *machine) captureChanges() {
 	m.lockForCapture()
 	defer m.mu.Unlock()
-	return m.captureLocked(r)
+	m.captureLocked()
 }
 
-// captureLocked is captureChanges for callers that hold the lock.
-func (m *machine) captureLocked(r *imageReader) format.FrameHeader {
-	switch {
-	case m.replacing.Load():
-		r.setError(errReplaced)
-		return format.FrameHeader{}
-	case r == nil && m.replica.FlushSize() == 0:
-		return format.FrameHeader{}
+// captureLocked is captureChanges for callers that hold the lock. It queues nothing while the
+// replica is being replaced.
+func (m *machine) captureLocked() {
+	if !m.replacing.Load() && m.replica.FlushSize() > 0 {
+		m.queueCapture(nil)
 	}
-	return m.queueCapture(r)
 }
 
 // flushIndex is flush, but it stores the replica's index even if only renewals have
@@ -275,23 +270,21 @@ func (m *machine) flushIndex() (uint64, error) {
 		m.queueCapture(nil)
 	}
 	m.mu.Unlock()
-	return index, m.image.writeQueue()
+	return index, m.stateDB.Flush()
 }
 
-// queueCapture queues a capture, even an empty one. The caller holds the lock.
-func (m *machine) queueCapture(r *imageReader) format.FrameHeader {
-	c := &capture{index: max(m.applied.Load(), m.replica.Index()), reader: r}
-	if r != nil {
-		c.renewals = m.replica.Renewals()
+// queueCapture queues a capture, even an empty one, and returns its index. For a snapshot it also
+// captures the packed renewals. The caller holds the lock.
+func (m *machine) queueCapture(snapshot *statedb.Snapshot) (index uint64) {
+	c := &statedb.Capture{Index: max(m.applied.Load(), m.replica.Index()), Snapshot: snapshot}
+	if snapshot != nil {
+		c.Renewals = m.replica.Renewals()
 	}
-	m.replica.Flush(c.addChange)
-	m.image.queue.push(append(m.parts, c)...)
+	m.replica.Flush(c.Add)
+
+	m.stateDB.Enqueue(append(m.parts, c)...)
 	m.parts = nil
-	h := format.FrameHeader{Index: c.index, Term: m.term, ClusterID: m.replica.ClusterID(), Rules: m.replica.Rules()}
-	if r != nil && r.backup {
-		h.Backup = m.newBackupHead()
-	}
-	return h
+	return c.Index
 }
 
 // newBackupHead describes a backup that is made of the present replica.
@@ -318,12 +311,25 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 			return nil, err
 		}
 	}
-	return m.snapshot(new(imageReader))
+
+	snapshot, err := m.snapshot(forRaft)
+	if err != nil {
+		return nil, err
+	}
+	return snapshot, nil
 }
+
+// purpose says what a copy of the state is for.
+type purpose int
+
+const (
+	forRaft purpose = iota
+	forBackup
+)
 
 // snapshot captures the state for a snapshot or a backup. It fails while entries are
 // being replayed after a start.
-func (m *machine) snapshot(r *imageReader) (*imageSnapshot, error) {
+func (m *machine) snapshot(p purpose) (*statedb.Snapshot, error) {
 	m.mu.RLock()
 	behind := m.applied.Load() < m.replica.Index()
 	err := m.broken
@@ -335,7 +341,21 @@ func (m *machine) snapshot(r *imageReader) (*imageSnapshot, error) {
 		// The packed renewals would be older than the index with which they are stored.
 		return nil, errReplaying
 	}
-	return &imageSnapshot{image: m.image, reader: r, header: m.captureChanges(r), checkSpace: m.checkSpace}, nil
+
+	m.lockForCapture()
+	defer m.mu.Unlock()
+	if m.replacing.Load() {
+		return nil, statedb.ErrReplaced
+	}
+
+	s := m.stateDB.NewSnapshot()
+	s.CheckSpace = m.checkSpace
+	index := m.queueCapture(s)
+	s.Header = format.FrameHeader{Index: index, Term: m.term, ClusterID: m.replica.ClusterID(), Rules: m.replica.Rules()}
+	if p == forBackup {
+		s.Header.Backup = m.newBackupHead()
+	}
+	return s, nil
 }
 
 // newReplica returns an empty replica.
@@ -366,13 +386,13 @@ func (m *machine) restoreSnapshot(source io.Reader, index uint64) error {
 		return fmt.Errorf("receive snapshot: %w", err)
 	}
 
-	next := m.takePreparedImage(h)
+	next := m.takePrepared(h)
 	if next == nil {
 		a := m.newInstallRequest()
 		a.source = io.MultiReader(bytes.NewReader(h.Append(nil)), source)
 		a.minIndex = index
 		a.clusterID = m.clusterID()
-		if next, err = m.image.prepare(a); err != nil {
+		if next, err = m.prepare(a); err != nil {
 			return err
 		}
 	}

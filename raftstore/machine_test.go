@@ -12,16 +12,20 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 )
 
-// newMachine returns a state machine with a new image, without Raft.
+// newMachine returns a state machine with a new state DB, without Raft.
 func newMachine(t testing.TB) *machine {
 	t.Helper()
-	d := openDir(t, t.TempDir())
+	return newMachineIn(openDir(t, t.TempDir()))
+}
+
+func newMachineIn(d *Dir) *machine {
 	return &machine{
-		node: "n1", start: time.Now(), image: d.image, replica: registry.NewReplica("n1"),
+		node: "n1", start: time.Now(), stateDB: d.stateDB, replica: registry.NewReplica("n1"),
 		clusterID: func() string { return "" }, flushBytes: 8 << 20,
 	}
 }
@@ -103,7 +107,7 @@ func TestRestoredReplicaIsProtected(t *testing.T) {
 	t.Fatal("nobody is held")
 }
 
-// TestNoSnapshotDuringReplay: during a replay the image is newer than the replayed
+// TestNoSnapshotDuringReplay: during a replay the state DB is newer than the replayed
 // entries, so the packed renewals would be stored with an index that they do not cover.
 func TestNoSnapshotDuringReplay(t *testing.T) {
 	logs := []*raft.Log{
@@ -114,7 +118,7 @@ func TestNoSnapshotDuringReplay(t *testing.T) {
 	m.ApplyBatch(logs)
 	must(t, m.flush())
 	again := newMachine(t)
-	must(t, loadImage(m.image.db, again.replica))
+	must(t, m.stateDB.Load(again.replica))
 	again.ApplyBatch(logs[:1])
 	if _, err := again.Snapshot(); !errors.Is(err, errReplaying) {
 		t.Fatalf("got %v", err)
@@ -131,22 +135,8 @@ func TestNoSnapshotDuringReplay(t *testing.T) {
 	}
 }
 
-// TestReleasedSnapshotHoldsNothing: Raft may release a snapshot that it has not
-// written.
-func TestReleasedSnapshotHoldsNothing(t *testing.T) {
-	m := newMachine(t)
-	m.apply(t, 1, grant("a"))
-	snapshot, err := m.Snapshot()
-	must(t, err)
-	snapshot.Release()
-	must(t, m.flush())
-	if n := m.image.db.Stats().OpenTxN; n != 0 {
-		t.Fatalf("%d readers are left", n)
-	}
-}
-
 // TestRestoreDropsWhatWaits: changes of the old state are not written into the new
-// image, and a snapshot of the old state fails.
+// state DB, and a snapshot of the old state fails.
 func TestRestoreDropsWhatWaits(t *testing.T) {
 	source, m := newMachine(t), newMachine(t)
 	source.apply(t, 9, grant("new"))
@@ -161,13 +151,13 @@ func TestRestoreDropsWhatWaits(t *testing.T) {
 	must(t, err)
 	defer old.Release()
 	must(t, m.Restore(io.NopCloser(&stream)))
-	if err := old.Persist(new(sink)); !errors.Is(err, errReplaced) {
+	if err := old.Persist(new(sink)); !errors.Is(err, statedb.ErrReplaced) {
 		t.Fatalf("got %v", err)
 	}
 	r := registry.NewReplica("n1")
-	must(t, loadImage(m.image.db, r))
+	must(t, m.stateDB.Load(r))
 	if r.Digest() != source.replica.Digest() || r.Leases().Len() != 1 {
-		t.Fatalf("the image holds %d leases", r.Leases().Len())
+		t.Fatalf("the state DB holds %d leases", r.Leases().Len())
 	}
 }
 
@@ -184,18 +174,18 @@ func TestFlushAmidARestore(t *testing.T) {
 
 	m.apply(t, 1, grant("old"))
 	m.setReplacing(true)
-	next, err := m.image.prepare(installRequest{source: &stream, newReplica: m.newReplica})
+	next, err := m.prepare(installRequest{source: &stream, newReplica: m.newReplica})
 	must(t, err)
-	must(t, m.image.replaceWith(next, func() {
-		m.captureChanges(nil)
+	must(t, m.stateDB.Replace(next.file, func() {
+		m.captureChanges()
 		m.setReplica(next.replica, next.header.Index, next.header.Term, nil)
 	}))
 	m.setReplacing(false)
 	must(t, m.flush())
 	r := registry.NewReplica("n1")
-	must(t, loadImage(m.image.db, r))
+	must(t, m.stateDB.Load(r))
 	if r.Digest() != source.replica.Digest() || r.Leases().Len() != 1 {
-		t.Fatalf("the image holds %d leases", r.Leases().Len())
+		t.Fatalf("the state DB holds %d leases", r.Leases().Len())
 	}
 }
 
@@ -216,11 +206,11 @@ func TestMassExpiryPostponesFlushes(t *testing.T) {
 	if m.start = time.Now().Add(time.Hour); !m.postponesFlush() { // the clock must not matter here
 		t.Error("a mass expiry does not postpone the flush")
 	}
-	m.captureChanges(nil)
-	if m.flushBytes = m.image.queue.size() / 3; !m.postponesFlush() {
+	m.captureChanges()
+	if m.flushBytes = m.stateDB.QueuedBytes() / 3; !m.postponesFlush() {
 		t.Error("the flush is not postponed while three times FlushBytes wait")
 	}
-	if m.flushBytes = m.image.queue.size() * 2 / 7; m.postponesFlush() {
+	if m.flushBytes = m.stateDB.QueuedBytes() * 2 / 7; m.postponesFlush() {
 		t.Error("the flush is postponed close to the size at which it holds up Raft")
 	}
 	m.flushBytes, m.start = 8<<20, time.Now().Add(-time.Hour)
@@ -238,12 +228,12 @@ func TestSlowFlushHoldsBack(t *testing.T) {
 	m.requestFlush = func() { nudged++ }
 	for i := range uint64(500) {
 		m.apply(t, i+1, grant(fmt.Sprint("lease-", i)))
-		if size := m.replica.FlushSize() + m.image.queue.size(); size > 5*m.flushBytes {
+		if size := m.replica.FlushSize() + m.stateDB.QueuedBytes(); size > 5*m.flushBytes {
 			t.Fatalf("%d bytes wait", size)
 		}
 	}
-	if nudged == 0 || m.image.index.Load() == 0 {
-		t.Fatalf("nudged %d times, flushed to %d", nudged, m.image.index.Load())
+	if nudged == 0 || m.stateDB.Index() == 0 {
+		t.Fatalf("nudged %d times, flushed to %d", nudged, m.stateDB.Index())
 	}
 }
 

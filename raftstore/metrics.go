@@ -64,13 +64,13 @@ func gauges(s *Store) []prometheus.Collector {
 			return float64(s.machine.applied.Load())
 		}},
 		{"flushed_index", "Index up to which changes are in state.db, renewals apart.", func() float64 {
-			return float64(s.image.index.Load())
+			return float64(s.stateDB.Index())
 		}},
 		{"flush_queue_bytes", "Changes that wait to be written to state.db.", func() float64 {
-			return float64(s.image.queue.size())
+			return float64(s.stateDB.QueuedBytes())
 		}},
 		{"image_bytes", "Size of state.db as of the last write.", func() float64 {
-			return float64(s.image.size.Load())
+			return float64(s.stateDB.Usage().Size)
 		}},
 		{"state_bytes", "Size of state.db without its free pages, and with the changes that wait for it.", func() float64 {
 			space, _ := s.StateSpace()
@@ -83,7 +83,7 @@ func gauges(s *Store) []prometheus.Collector {
 			return math.Inf(1)
 		}},
 		{"image_records", "Records in state.db as of the last write: leases, end records, events, messages and all others.", func() float64 {
-			return float64(s.image.count.Load())
+			return float64(s.stateDB.Records())
 		}},
 		{"log_entries", "Entries in the Raft log.", func() float64 {
 			return float64(s.log.EntryCount())

@@ -42,7 +42,7 @@ func (s *Store) waitsForSpace(entries []*raft.Log) bool {
 	if !slices.ContainsFunc(servers, func(m Server) bool { return m.ID == string(s.self) && !m.Voter }) {
 		return false
 	}
-	bytes := s.image.queue.unwritten()
+	bytes := s.stateDB.UnwrittenBytes()
 	for _, l := range entries {
 		bytes += uint64(len(l.Data) + len(l.Extensions))
 		if len(l.Extensions) > 0 {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
 
 func TestRecoveryAsRootKeepsTheOwner(t *testing.T) {
@@ -44,7 +45,7 @@ func TestRecoveryAsRootKeepsTheOwner(t *testing.T) {
 
 func TestInaccessibleFileIsNotCalledDamaged(t *testing.T) {
 	denied := &fs.PathError{Op: "open", Path: "/data/state.db", Err: syscall.EACCES}
-	for _, err := range []error{denied, nameDamagedFile("/data", imageName, denied)} {
+	for _, err := range []error{denied, nameDamagedFile("/data", statedb.FileName, denied)} {
 		if got := explainPermission(err, "/data").Error(); !strings.Contains(got, "chown -R") || strings.Contains(got, "damaged") {
 			t.Error(got)
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
 
 const (
@@ -67,9 +68,9 @@ func (s *Store) reclaimSpace(ctx context.Context) {
 func (s *Store) reclaimOnce(ctx context.Context, logReuse uint64) error {
 	space, known := s.StateSpace()
 	slack := s.space.diskSize().slack()
-	var inImage, inLog error
-	if s.image.usage().Reclaimable(slack, known && space.Used >= space.Capacity) > 0 {
-		inImage = s.compact(imageName, func() error { return s.image.compact(ctx, s.checkFits) })
+	var inState, inLog error
+	if s.stateDB.Usage().Reclaimable(slack, known && space.Used >= space.Capacity) > 0 {
+		inState = s.compact(statedb.FileName, func() error { return s.stateDB.Compact(ctx, s.checkFits) })
 	}
 	if s.snapshotFreesSpace() {
 		notify.Wake(s.logGrown)
@@ -78,7 +79,7 @@ func (s *Store) reclaimOnce(ctx context.Context, logReuse uint64) error {
 	if free := log.Reclaimable(slack, short); free > logReuse || free > 0 && (short || log.Size > logCopies*s.snapshotThreshold()) {
 		inLog = s.compact(logName, func() error { return s.log.Compact(ctx, s.checkFits) })
 	}
-	return errors.Join(s.reportCompaction(imageName, inImage), s.reportCompaction(logName, inLog))
+	return errors.Join(s.reportCompaction(statedb.FileName, inState), s.reportCompaction(logName, inLog))
 }
 
 // reportCompaction reports the result of compact, and returns it unless the next attempt may follow at once.
@@ -95,7 +96,7 @@ func (s *Store) reportCompaction(name string, err error) error {
 func (s *Store) compact(name string, run func() error) error {
 	started := time.Now()
 	err := run()
-	if errors.Is(err, boltfile.ErrOvertaken) || errors.Is(err, errReplaced) || errors.Is(err, errOutgrown) {
+	if errors.Is(err, boltfile.ErrOvertaken) || errors.Is(err, statedb.ErrReplaced) || errors.Is(err, statedb.ErrOutgrown) {
 		s.cfg.Logger.Debug("a compaction was abandoned", "file", name, "error", err)
 		return boltfile.ErrOvertaken
 	}
@@ -136,7 +137,7 @@ func (s *Store) releaseLog() {
 // snapshotIsOversized reports whether the state has shrunk to less than half of the snapshot. A
 // new snapshot then frees the space of the old one, and of the log that filled it.
 func (s *Store) snapshotIsOversized() bool {
-	return s.space.snapshot.Load() > 2*s.image.live.Load()+s.space.diskSize().slack()
+	return s.space.snapshot.Load() > 2*s.stateDB.Usage().Live+s.space.diskSize().slack()
 }
 
 // trailingBytes bounds the log that stays after a snapshot. A count of entries alone may keep
@@ -144,7 +145,7 @@ func (s *Store) snapshotIsOversized() bool {
 func (s *Store) trailingBytes() uint64 {
 	bytes := s.snapshotThreshold()
 	if s.snapshotIsOversized() { // a follower that lags by more is served faster by the new snapshot
-		bytes = min(bytes, s.image.live.Load()/2)
+		bytes = min(bytes, s.stateDB.Usage().Live/2)
 	}
 	return max(bytes, s.space.diskSize().slack())
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
 
 const testDiskSize = 64 << 20
@@ -45,12 +46,12 @@ func (d *smallDisk) used() uint64 {
 		return 0
 	}
 	_, copies := sizeOfCopies(s.cfg.Dir.path)
-	return s.image.size.Load() + s.log.Usage().Size + copies
+	return s.stateDB.Usage().Size + s.log.Usage().Size + copies
 }
 
-// watchLogFile returns a function that reports whether raft.db has been replaced since the call.
-func watchLogFile(t *testing.T, s *Store) (replaced func() bool) {
-	path := filepath.Join(s.cfg.Dir.path, logName)
+// watchFile returns a function that reports whether a file of the store has been replaced since the call.
+func watchFile(t *testing.T, s *Store, name string) (replaced func() bool) {
+	path := filepath.Join(s.cfg.Dir.path, name)
 	f, err := os.Open(path) // stays open, so that no later file gets its inode
 	must(t, err)
 	t.Cleanup(func() { f.Close() })
@@ -78,14 +79,14 @@ func TestSpaceReturnsAfterABacklog(t *testing.T) {
 		if used := disk.used(); used > 2<<20 {
 			t.Errorf("%d bytes are in use after the acks", used)
 		}
-		for _, name := range []string{imageName, logName} {
+		for _, name := range []string{statedb.FileName, logName} {
 			if info, err := os.Stat(filepath.Join(path, name)); err != nil || uint64(info.Size()) > 18<<20 { // bbolt grows a file by 16 MiB
 				t.Errorf("%s: %v, %v", name, info, err)
 			}
 		}
-		image, logReplaced, snapshot := s.image.db, watchLogFile(t, s), s.keeper.current().id
+		stateReplaced, logReplaced, snapshot := watchFile(t, s, statedb.FileName), watchFile(t, s, logName), s.keeper.current().id
 		backoff.Sleep(t.Context(), time.Hour)
-		if s.image.db != image || logReplaced() || s.keeper.current().id != snapshot {
+		if stateReplaced() || logReplaced() || s.keeper.current().id != snapshot {
 			t.Error("the store continues to compact")
 		}
 		afterCrash(t, s).machine.hasBody(t, 1, true)
@@ -123,7 +124,7 @@ func TestABusyLogKeepsItsFreePages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var disk smallDisk
 		s := disk.open(t, t.TempDir())
-		logReplaced := watchLogFile(t, s)
+		logReplaced := watchFile(t, s, logName)
 		for n := range 300 {
 			propose(t, s, sendBacklog(t, s, n, n+1)...)
 			backoff.Sleep(t.Context(), time.Second)

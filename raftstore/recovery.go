@@ -10,11 +10,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	bolt "go.etcd.io/bbolt"
 
-	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -72,7 +71,7 @@ func (r *Recovery) readState() error {
 	if r.dir.Fresh() {
 		return ErrNoState
 	}
-	for _, step := range []func() error{r.copyImage, r.loadReplica, r.replayLog} {
+	for _, step := range []func() error{r.copyStateDB, r.loadReplica, r.replayLog} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -84,21 +83,15 @@ func (r *Recovery) readState() error {
 	return nil
 }
 
-// copyImage copies state.db, and creates the state machine on the copy.
-func (r *Recovery) copyImage() error {
-	own := r.dir.image
-	path := filepath.Join(r.dir.path, recoveryName)
-	err := own.db.View(func(tx *bolt.Tx) error { return tx.CopyFile(path, 0o600) })
-	if err != nil {
-		return err
-	}
-	db, mapping, err := boltfile.OpenGrowable(path)
+// copyStateDB copies state.db, and creates the state machine on the copy.
+func (r *Recovery) copyStateDB() error {
+	db, err := r.dir.stateDB.Clone(filepath.Join(r.dir.path, recoveryName))
 	if err != nil {
 		return err
 	}
 	id := r.dir.Identity()
 	r.machine = &machine{
-		node: id.Node, start: time.Now(), image: newImage(path, db, mapping, own.head, r.dir.disk), flushBytes: 8 << 20,
+		node: id.Node, start: time.Now(), stateDB: db, flushBytes: 8 << 20,
 		clusterID: func() string { return "" },
 	}
 	return nil
@@ -107,10 +100,10 @@ func (r *Recovery) copyImage() error {
 // loadReplica fills the replica in the same way as Store.loadReplica.
 func (r *Recovery) loadReplica() error {
 	m, snapshot := r.machine, r.dir.snapshot
-	if snapshot.Index <= min(m.image.index.Load(), m.image.renewalsIndex()) {
+	if m.stateDB.Covers(snapshot.Index) {
 		replica := m.newReplica()
-		if err := loadImage(m.image.db, replica); err != nil {
-			return nameDamagedFile(r.dir.path, imageName, err)
+		if err := m.stateDB.Load(replica); err != nil {
+			return nameDamagedFile(r.dir.path, statedb.FileName, err)
 		}
 		m.setReplica(replica, snapshot.Index, snapshot.Term, nil)
 		return nil
@@ -230,7 +223,7 @@ func (r *Recovery) writeSnapshot(self Server) error {
 	if err != nil {
 		return err
 	}
-	snapshot, err := m.snapshot(new(imageReader))
+	snapshot, err := m.snapshot(forRaft)
 	if err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
@@ -246,7 +239,7 @@ func (r *Recovery) Close() error {
 	var err error
 	if r.machine != nil {
 		r.machine.dropPartialBackup()
-		err = r.machine.image.close()
+		err = r.machine.stateDB.Close()
 	}
 	return errors.Join(err, durable.RemoveSpools(r.dir.path), r.dir.Close())
 }

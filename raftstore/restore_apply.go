@@ -59,12 +59,12 @@ func (m *machine) dropBackupOfOtherTerm(term uint64) {
 // of this node alone, which then has to stop.
 func (m *machine) applyPiece(l *raft.Log) any {
 	m.mu.RLock()
-	broken, image := m.broken, m.replica.Index()
+	broken, stateIndex := m.broken, m.replica.Index()
 	m.mu.RUnlock()
 	if broken != nil {
 		return broken
 	}
-	response, err := m.handlePiece(l, image)
+	response, err := m.handlePiece(l, stateIndex)
 	if err != nil {
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -81,8 +81,8 @@ func (m *machine) applyPiece(l *raft.Log) any {
 }
 
 // handlePiece stores a chunk, restores the backup, or forgets it, depending on the
-// piece. image is the index of the present state.
-func (m *machine) handlePiece(l *raft.Log, image uint64) (refused any, err error) {
+// piece. stateIndex is the index of the present state.
+func (m *machine) handlePiece(l *raft.Log, stateIndex uint64) (refused any, err error) {
 	p, err := decodePiece(l.Extensions)
 	if err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func (m *machine) handlePiece(l *raft.Log, image uint64) (refused any, err error
 		return m.appendChunk(&p, l.Term)
 	case pieceCommit:
 		defer m.dropPartialBackup()
-		if l.Index <= image {
+		if l.Index <= stateIndex {
 			return nil, nil // the present state is newer than this restore
 		}
 		return m.installBackup(&p, l)
@@ -106,7 +106,7 @@ func (m *machine) handlePiece(l *raft.Log, image uint64) (refused any, err error
 func (m *machine) appendChunk(p *piece, term uint64) (refused any, err error) {
 	if p.offset == 0 {
 		m.dropPartialBackup()
-		file, err := durable.NewSpool(m.image.dir())
+		file, err := durable.NewSpool(m.stateDB.Dir())
 		if err != nil {
 			return nil, err
 		}
@@ -141,7 +141,7 @@ func (m *machine) installBackup(p *piece, l *raft.Log) (refused any, err error) 
 	a.source = in.file
 	a.minIndex = l.Index
 	a.restart = func(r *registry.Replica) { r.Restart(how) }
-	next, err := m.image.prepare(a)
+	next, err := m.prepare(a)
 	if err != nil {
 		return nil, err
 	}

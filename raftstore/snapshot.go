@@ -11,7 +11,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
@@ -117,49 +116,6 @@ func (s *checkedSink) Close() error {
 func (s *checkedSink) Cancel() error {
 	s.done = true
 	return s.SnapshotSink.Cancel()
-}
-
-// imageSnapshot is the snapshot that the state machine gives to Raft: the image as of
-// one capture.
-type imageSnapshot struct {
-	image  *image
-	reader *imageReader
-	header format.FrameHeader
-	// checkSpace refuses a copy that is too large for the disk; may be nil.
-	checkSpace func(bytes uint64) error
-}
-
-// Persist writes the queued captures to the image, and then copies the image as of its
-// capture to the sink.
-func (s *imageSnapshot) Persist(sink raft.SnapshotSink) error { return s.writeTo(sink) }
-
-// writeTo writes the queued captures to the image first, because the read transaction
-// begins after its capture was written.
-func (s *imageSnapshot) writeTo(w io.Writer) error {
-	if err := s.image.writeQueue(); err != nil {
-		return err
-	}
-	failpoint.At("snapshot", "drained")
-	tx, err := s.reader.startCopy()
-	if err != nil {
-		return err
-	}
-	packed, err := boltfile.Pack(tx, s.reader.interrupted)
-	if err != nil {
-		return err
-	}
-	s.header.Length = packed.Size()
-	if s.checkSpace != nil {
-		if err := s.checkSpace(packed.Size()); err != nil {
-			return err
-		}
-	}
-	return format.WriteFrame(w, s.header, packed.WriteTo)
-}
-
-// Release ends the read transaction on the image.
-func (s *imageSnapshot) Release() {
-	_ = s.reader.release() // a transaction that only reads loses nothing
 }
 
 // metaChecksumName is the name of a file beside the meta.json of a snapshot. It holds

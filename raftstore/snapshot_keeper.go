@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
 
 const (
@@ -72,10 +73,10 @@ func (k *snapshotKeeper) current() keptSnapshot {
 	return k.newest
 }
 
-// checkNewest returns errReplaced if the newest snapshot ends after the one with that id.
+// checkNewest returns statedb.ErrReplaced if the newest snapshot ends after the one with that id.
 func (k *snapshotKeeper) checkNewest(id string) error {
 	if _, index, _ := parseSnapshotName(id); index < k.current().index {
-		return errReplaced
+		return statedb.ErrReplaced
 	}
 	return nil
 }

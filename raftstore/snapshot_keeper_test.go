@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
 
 // replaceText replaces every occurrence of a text in a file, in place.
@@ -140,7 +141,7 @@ func TestSnapshotOfADamagedStateIsReportedAndNotSent(t *testing.T) {
 		fill(t, s, 3)
 		must(t, s.Snapshot())
 		time.Sleep(time.Second)
-		replaceText(t, filepath.Join(path, imageName), "web-2", "wEb-2")
+		replaceText(t, filepath.Join(path, statedb.FileName), "web-2", "wEb-2")
 		must(t, s.Snapshot())
 		_, source, err := s.snapshots.Open(s.keeper.current().id) // as Raft does to send it
 		must(t, err)
@@ -152,7 +153,7 @@ func TestSnapshotOfADamagedStateIsReportedAndNotSent(t *testing.T) {
 		if _, err := s.snapshots.List(); err == nil {
 			t.Error("Raft is offered the snapshot")
 		}
-		replaceText(t, filepath.Join(path, imageName), "wEb-2", "web-2")
+		replaceText(t, filepath.Join(path, statedb.FileName), "wEb-2", "web-2")
 		time.Sleep(time.Minute)
 		if list := tasks.List(); len(list) > 0 {
 			t.Errorf("failing tasks after the repair: %+v", list)

@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rollcall/rollcall/internal/boltpages"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
 
 const (
@@ -87,18 +87,10 @@ func verifySnapshotCopy(dir, id string) error {
 // they were already damaged in state.db.
 func verifySnapshotRecords(ctx context.Context, path string) error {
 	return readSnapshot(path, func(f *os.File, h format.FrameHeader) error {
-		check, size := &imageCheck{foreign: true}, int64(h.Length)
-		err := boltpages.Verify(io.NewSectionReader(f, int64(len(h.Append(nil))), size), size, func(bucket string, key, value []byte) error {
-			if err := ctx.Err(); err != nil {
-				return err
-			}
-			return check.visit(bucket, key, value)
-		})
-		if err == nil {
-			err = check.finish()
-		}
-		if err != nil {
-			return fmt.Errorf("it was copied from a damaged %s: %w", imageName, err)
+		size := int64(h.Length)
+		content := io.NewSectionReader(f, int64(len(h.Append(nil))), size)
+		if err := statedb.VerifyCopy(ctx, content, size); err != nil {
+			return fmt.Errorf("it was copied from a damaged %s: %w", statedb.FileName, err)
 		}
 		return nil
 	})

@@ -91,8 +91,8 @@ func (s *Store) StateSpace() (space StateSpace, ok bool) {
 	if last := s.space.last.Load(); last != nil {
 		space = *last
 	}
-	space.Written = s.image.live.Load()
-	space.Used = space.Written + s.image.queue.unwritten()
+	space.Written = s.stateDB.Usage().Live
+	space.Used = space.Written + s.stateDB.UnwrittenBytes()
 	if !s.space.logOvergrown.Load() {
 		space.Allowance = diskSize(space.Size).slack()
 	}
@@ -131,8 +131,8 @@ func (s *Store) measureSpace() {
 		return
 	}
 	disk := diskSize(size)
-	image := s.image.size.Load()
-	usable := free + image + log + copies
+	stateSize := s.stateDB.Usage().Size
+	usable := free + stateSize + log + copies
 
 	// The copies of the state need no reserve here: Limit bounds the part that cannot give way.
 	margin := disk.margin(usable)
@@ -144,7 +144,7 @@ func (s *Store) measureSpace() {
 
 	// A state.db that is too large for the disk can be compacted only once its records fit the free space.
 	forHistory := lasting
-	if image > lasting/2*3 {
+	if stateSize > lasting/2*3 {
 		forHistory = min(lasting, (free+subOrZero(copies, s.space.snapshot.Load()))/2)
 	}
 
@@ -155,7 +155,7 @@ func (s *Store) measureSpace() {
 		Free:            free,
 		OtherFiles:      subOrZero(size, usable),
 		Limit:           max(1, forLeases/stateCopies/4*5),
-		Capacity:        s.capacityOf(disk, usable, log, image),
+		Capacity:        s.capacityOf(disk, usable, log, stateSize),
 		HistoryCapacity: max(forHistory, disk.slack()),
 		SteadyCapacity:  max(lasting, min(whenEmpty, steadyAllowances*disk.slack()), disk.slack()),
 		MaxRestore:      free / roomFactor,
@@ -164,16 +164,16 @@ func (s *Store) measureSpace() {
 
 // logSpace returns how large raft.db gets, if it has that size and the node may use so much of its disk.
 func (s *Store) logSpace(usable, log uint64) uint64 {
-	return max(log, logCopies*s.thresholdFor(s.image.live.Load(), diskSize(max(1, usable))))
+	return max(log, logCopies*s.thresholdFor(s.stateDB.Usage().Live, diskSize(max(1, usable))))
 }
 
 // capacityOf returns the capacity of a disk. usable is its free space plus this node's files, and
-// log and image are the sizes of raft.db and state.db.
-func (s *Store) capacityOf(disk diskSize, usable, log, image uint64) uint64 {
+// log and stateSize are the sizes of raft.db and state.db.
+func (s *Store) capacityOf(disk diskSize, usable, log, stateSize uint64) uint64 {
 	available := subOrZero(usable, disk.margin(usable)+headroom(usable))
 	available = subOrZero(available, max(log, logCopies*s.thresholdFor(available/stateCopies, diskSize(max(1, usable)))))
 	// The free pages of state.db take new records, but no copies.
-	return min(available/stateCopies, subOrZero(available, image)/(stateCopies-1))
+	return min(available/stateCopies, subOrZero(available, stateSize)/(stateCopies-1))
 }
 
 func subOrZero(a, b uint64) uint64 { return a - min(a, b) }

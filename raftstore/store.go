@@ -2,7 +2,7 @@
 // keeps them on disk.
 //
 // A data directory ([Dir]) holds raft.db (Raft's log, term and vote), raft.journal (the
-// newest entries), state.db (the durable image of the state machine), snapshots/ and
+// newest entries), state.db (the persisted state), snapshots/ and
 // node.json (the identity of this node). [Open] starts Raft on the directory and returns
 // a [Store]. A Store proposes entries, lets callers read the replica under a lock, waits
 // for an index or a revision, and changes Raft's configuration.
@@ -38,6 +38,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 	"github.com/rollcall/rollcall/raftstore/internal/replication"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -59,7 +60,7 @@ type Store struct {
 	snapshots checkedSnapshots
 	keeper    *snapshotKeeper
 	log       *raftlog.Store
-	image     *image
+	stateDB   *statedb.DB
 	disk      *watchdog.Watchdog
 	machine   *machine
 	metrics   *metrics
@@ -116,7 +117,7 @@ func Open(cfg Config) (*Store, error) {
 func newStore(cfg Config) *Store {
 	d := cfg.Dir
 	s := &Store{
-		cfg: cfg, log: d.log, image: d.image, disk: d.disk, proposals: new(proposals), leaderships: newLeadershipNotifier(cfg.OnLeader), progress: new(replication.Progress),
+		cfg: cfg, log: d.log, stateDB: d.stateDB, disk: d.disk, proposals: new(proposals), leaderships: newLeadershipNotifier(cfg.OnLeader), progress: new(replication.Progress),
 		self: raft.ServerID(d.Identity().ServerID()), timing: election.NewTiming(cfg.Multiplier),
 		flushNow: make(chan struct{}, 1), logGrown: make(chan struct{}, 1), spaceFreed: make(chan struct{}, 1),
 		raftStopping: make(chan struct{}), raftStopped: make(chan struct{}),
@@ -131,7 +132,7 @@ func newStore(cfg Config) *Store {
 	s.disk.Stuck = s.Stuck
 	s.disk.MayWait, s.disk.OnWaiting = s.IsSoleVoter, s.logDiskWait
 	s.disk.Interval = cfg.idlePeriod(watchdog.CheckEvery)
-	s.image.maxPlaces = int(cfg.Memory.ForTransaction() / heapPerPlace)
+	s.stateDB.LimitTransactions(cfg.Memory.ForTransaction())
 	s.log.LimitCache(cfg.cachedLogBytes())
 	s.log.LeadsIn = s.leaderships.leadsIn
 	s.log.OnAppend = s.progress.Notify
@@ -140,7 +141,7 @@ func newStore(cfg Config) *Store {
 		s.progress.Notify() // the heartbeat that a follower waits for can carry the entries
 	}
 	s.machine = &machine{
-		node: d.Identity().Node, protect: cfg.Protect, start: time.Now(), image: d.image, flushBytes: cfg.FlushBytes,
+		node: d.Identity().Node, protect: cfg.Protect, start: time.Now(), stateDB: d.stateDB, flushBytes: cfg.FlushBytes,
 		clusterID: func() string { return d.Identity().ClusterID }, saveRules: d.setRules,
 		onApply: cfg.OnApply, onRestore: s.afterRestore, onFatal: s.reportFatal,
 		requestFlush: func() { notify.Wake(s.flushNow) }, hasProposals: s.proposals.hasPending,
@@ -210,18 +211,18 @@ func (s *Store) stableStore() raft.StableStore {
 // of the newest snapshot, it installs that snapshot instead.
 func (s *Store) loadReplica() error {
 	d := s.cfg.Dir
-	if d.snapshot.Index > min(d.image.index.Load(), d.image.renewalsIndex()) {
+	if !s.stateDB.Covers(d.snapshot.Index) {
 		return s.loadSnapshot(d.snapshot)
 	}
 	if err := verifySnapshotCopy(d.path, d.snapshot.ID); err != nil {
 		return err
 	}
 	r := s.machine.newReplica()
-	if err := loadImage(d.image.db, r); err != nil {
-		return nameDamagedFile(d.path, imageName, err)
+	if err := d.stateDB.Load(r); err != nil {
+		return nameDamagedFile(d.path, statedb.FileName, err)
 	}
 	if own, of := d.Identity().ClusterID, r.ClusterID(); of != "" && own != of {
-		return newDamageError(filepath.Join(d.path, nodeName), fmt.Sprintf("older than %s, or from another node: it belongs to cluster %q, not to %q", imageName, own, of), nil)
+		return newDamageError(filepath.Join(d.path, nodeName), fmt.Sprintf("older than %s, or from another node: it belongs to cluster %q, not to %q", statedb.FileName, own, of), nil)
 	}
 	s.machine.setReplica(r, d.snapshot.Index, d.snapshot.Term, nil)
 	return nil

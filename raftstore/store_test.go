@@ -36,7 +36,7 @@ func TestRestartKeepsEverything(t *testing.T) {
 		do   func(*testing.T, *Store)
 	}{
 		{"from the log", func(*testing.T, *Store) {}},
-		{"from a flushed image", func(t *testing.T, s *Store) { must(t, s.machine.flush()) }},
+		{"from a flushed state DB", func(t *testing.T, s *Store) { must(t, s.machine.flush()) }},
 		{"from a snapshot", func(t *testing.T, s *Store) { trail(t, s, 1); must(t, s.Snapshot()) }},
 		{"from a snapshot and later renewals", func(t *testing.T, s *Store) {
 			trail(t, s, 1)

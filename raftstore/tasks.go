@@ -113,7 +113,7 @@ func (s *Store) updateDiskSpace(free, reserve, margin uint64) {
 // leases.
 func (s *Store) unmapPeriodically(ctx context.Context) {
 	for range backoff.Ticks(ctx, s.cfg.idlePeriod(unmapEvery)) {
-		if err := errors.Join(s.log.Unmap(), s.image.unmap()); err != nil {
+		if err := errors.Join(s.log.Unmap(), s.stateDB.Unmap()); err != nil {
 			s.cfg.Logger.Debug("cannot release the memory of the databases", "error", err)
 		}
 	}
@@ -127,7 +127,7 @@ const maxSnapshotThreshold = 1 << 30
 // SnapshotBytes, or half the size of the state if that is more. So copying the state
 // never costs more than writing the log, unless the disk is too small for that.
 func (s *Store) snapshotThreshold() uint64 {
-	return s.thresholdFor(s.image.live.Load(), s.space.usable())
+	return s.thresholdFor(s.stateDB.Usage().Live, s.space.usable())
 }
 
 // thresholdFor is snapshotThreshold for a state of so many bytes.

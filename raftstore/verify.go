@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/journal"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
 
 // ErrInUse is returned by OpenDir when another process holds the directory.
@@ -57,7 +58,7 @@ func nameDamagedFile(dir, name string, err error) error {
 
 // openFiles verifies the files of the directory, and then opens them.
 func (d *Dir) openFiles() error {
-	for _, name := range []string{logName, imageName, snapshotsName} {
+	for _, name := range []string{logName, statedb.FileName, snapshotsName} {
 		if err := checkPresent(filepath.Join(d.path, name)); err != nil {
 			return err
 		}
@@ -74,7 +75,7 @@ func (d *Dir) openFiles() error {
 	}
 	d.snapshot = snapshot
 	logs := raftlog.NewCheck(d.node.owner(), snapshot.Index)
-	state := &imageCheck{owner: d.node.owner()}
+	state := statedb.NewCheck(d.node.owner())
 	if err := d.verifyDBs(logs, state); err != nil {
 		return err
 	}
@@ -104,17 +105,17 @@ func checkPresent(path string) error {
 }
 
 // verifyDBs verifies both databases at the same time.
-func (d *Dir) verifyDBs(logs *raftlog.Check, state *imageCheck) error {
-	var inLog, inImage error
+func (d *Dir) verifyDBs(logs *raftlog.Check, state *statedb.Check) error {
+	var inLog, inState error
 	var checks sync.WaitGroup
 	checks.Go(func() { inLog = boltfile.Verify(filepath.Join(d.path, logName), logs.Visit, logs.Finish) })
-	checks.Go(func() { inImage = boltfile.Verify(filepath.Join(d.path, imageName), state.visit, state.finish) })
+	checks.Go(func() { inState = boltfile.Verify(filepath.Join(d.path, statedb.FileName), state.Visit, state.Finish) })
 	checks.Wait()
 	if inLog != nil {
 		return nameDamagedFile(d.path, logName, inLog)
 	}
-	if inImage != nil {
-		return nameDamagedFile(d.path, imageName, inImage)
+	if inState != nil {
+		return nameDamagedFile(d.path, statedb.FileName, inState)
 	}
 	return verifyJournal(d.path, logs)
 }
@@ -138,8 +139,8 @@ func verifyJournal(dir string, logs *raftlog.Check) error {
 
 // openDBs removes temporary files, opens both databases, and repairs what a crash has
 // left half done.
-func (d *Dir) openDBs(logs *raftlog.Check, state *imageCheck) error {
-	path := filepath.Join(d.path, imageName)
+func (d *Dir) openDBs(logs *raftlog.Check, state *statedb.Check) error {
+	path := filepath.Join(d.path, statedb.FileName)
 	if err := os.Remove(path + durable.TempSuffix); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err // the file is left from an installation that was interrupted
 	}
@@ -152,11 +153,10 @@ func (d *Dir) openDBs(logs *raftlog.Check, state *imageCheck) error {
 			return fmt.Errorf("open %s: %w", logName, err)
 		}
 		d.log = raftlog.New(logDB, logs, d.disk)
-		stateDB, mapping, err := boltfile.OpenGrowable(path)
+		d.stateDB, err = statedb.Open(path, state.Head(), d.disk)
 		if err != nil {
-			return fmt.Errorf("open %s: %w", imageName, err)
+			return fmt.Errorf("open %s: %w", statedb.FileName, err)
 		}
-		d.image = newImage(path, stateDB, mapping, state.head, d.disk)
 		return nil
 	})
 	if err != nil {
@@ -194,13 +194,13 @@ func (d *Dir) dropSupersededLog(logs *raftlog.Check) error {
 	return nil
 }
 
-// checkConsistent checks that the log, the image and the snapshots belong together.
+// checkConsistent checks that the log, the state DB and the snapshots belong together.
 // Each is valid by itself, but one may be an older copy that was put back, or entries
 // between them may be missing.
 //
-// An image that is older than the newest snapshot is no damage. A crash interrupted the
+// A state DB that is older than the newest snapshot is no damage. A crash interrupted the
 // installation of that snapshot, and Open completes it.
-func (d *Dir) checkConsistent(logs *raftlog.Check, state *imageCheck) error {
+func (d *Dir) checkConsistent(logs *raftlog.Check, state *statedb.Check) error {
 	dir, s := d.path, d.snapshot
 	last := max(logs.Head.Last, s.Index)
 	if logs.IsSuperseded(s) {
@@ -210,12 +210,12 @@ func (d *Dir) checkConsistent(logs *raftlog.Check, state *imageCheck) error {
 	case logs.Head.First > s.Index+1 && !d.hadGap:
 		return newDamageError(filepath.Join(dir, snapshotsName), fmt.Sprintf(
 			"a snapshot is missing: the log begins at entry %d, the newest snapshot ends at %d", logs.Head.First, s.Index), nil)
-	case state.head.Index > last && logs.Head.JournalGeneration() != 0:
+	case state.Head().Index > last && logs.Head.JournalGeneration() != 0:
 		return newDamageError(filepath.Join(dir, logName), fmt.Sprintf(
-			"this file or %s is older than %s: the log ends at entry %d, not at %d or later", journalName, imageName, last, state.head.Index), nil)
-	case state.head.Index > last:
+			"this file or %s is older than %s: the log ends at entry %d, not at %d or later", journalName, statedb.FileName, last, state.Head().Index), nil)
+	case state.Head().Index > last:
 		return newDamageError(filepath.Join(dir, logName), fmt.Sprintf(
-			"older than %s: it ends at entry %d, not at %d or later", imageName, last, state.head.Index), nil)
+			"older than %s: it ends at entry %d, not at %d or later", statedb.FileName, last, state.Head().Index), nil)
 	case logs.CurrentTerm() < s.Term:
 		return newDamageError(filepath.Join(dir, logName), fmt.Sprintf(
 			"older than the newest snapshot: its term is %d, not %d or later", logs.CurrentTerm(), s.Term), nil)
@@ -229,8 +229,8 @@ func (d *Dir) checkConsistent(logs *raftlog.Check, state *imageCheck) error {
 //
 // A deleted snapshot leaves a gap, too, but with a state.db that is newer than the
 // remaining snapshot. That directory is refused.
-func hasReinstallGap(dir string, logs *raftlog.Check, state *imageCheck, s raft.SnapshotMeta) bool {
-	if logs.Head.First <= s.Index+1 || state.head.Index > s.Index || len(s.Configuration.Servers) < 2 {
+func hasReinstallGap(dir string, logs *raftlog.Check, state *statedb.Check, s raft.SnapshotMeta) bool {
+	if logs.Head.First <= s.Index+1 || state.Head().Index > s.Index || len(s.Configuration.Servers) < 2 {
 		return false
 	}
 	entries, err := os.ReadDir(filepath.Join(dir, snapshotsName))

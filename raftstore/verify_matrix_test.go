@@ -23,6 +23,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 )
 
@@ -82,9 +83,9 @@ func (m *matrix) try(place, what string, harmed []byte) bool {
 func (m *matrix) verify(file []byte) error {
 	own := format.FileOwner{Node: "n1", Incarnation: m.incarnation()}
 	r := bytes.NewReader(file)
-	if m.name == imageName {
-		c := &imageCheck{owner: own}
-		return errors.Join(boltpages.Verify(r, r.Size(), c.visit), c.finish())
+	if m.name == statedb.FileName {
+		c := statedb.NewCheck(own)
+		return errors.Join(boltpages.Verify(r, r.Size(), c.Visit), c.Finish())
 	}
 	c := raftlog.NewCheck(own, 0)
 	return errors.Join(boltpages.Verify(r, r.Size(), c.Visit), c.Finish())
@@ -249,15 +250,14 @@ func small(t testing.TB) string {
 	must(t, d.log.SetUint64([]byte(raftfix.KeyCurrentTerm), 61))
 	must(t, d.log.StoreLogs(logs))
 	must(t, putBig(d.log))
-	d.image.queue.push(&capture{index: 1, renewals: bytes.Repeat([]byte{7}, 5000), records: []change{
-		{kind: 1, key: format.IndexKey(1), value: bytes.Repeat([]byte{1}, 1800)},
-		{kind: 1, key: format.IndexKey(2), value: bytes.Repeat([]byte{2}, 1800)},
-		{kind: 1, key: format.IndexKey(3), value: bytes.Repeat([]byte{3}, 1800)},
-		{kind: 1, key: format.IndexKey(4), value: bytes.Repeat([]byte{4}, 1800)},
-		{kind: 1, key: format.IndexKey(5), value: bytes.Repeat([]byte{5}, 1800)},
-		{kind: 2, key: format.IndexKey(1), value: []byte("short")},
-	}})
-	must(t, d.image.writeQueue())
+
+	c := &statedb.Capture{Index: 1, Renewals: bytes.Repeat([]byte{7}, 5000)}
+	for i := uint64(1); i <= 5; i++ {
+		c.Add(1, format.IndexKey(i), bytes.Repeat([]byte{byte(i)}, 1800))
+	}
+	c.Add(2, format.IndexKey(1), []byte("short"))
+	d.stateDB.Enqueue(c)
+	must(t, d.stateDB.Flush())
 	must(t, d.Close())
 	return path
 }
@@ -273,7 +273,7 @@ func putBig(s *raftlog.Store) error {
 // and state.db, and some bits in the unused parts. A short run samples the long values.
 func TestEveryByteInUse(t *testing.T) {
 	path, step := small(t), testenv.Length(11, 1)
-	for _, name := range []string{logName, imageName} {
+	for _, name := range []string{logName, statedb.FileName} {
 		m := newMatrix(t, path, name)
 		inUse := make([]bool, len(m.sound))
 		for _, r := range regions(t, m.sound) {
@@ -305,7 +305,7 @@ func TestEveryByteInUse(t *testing.T) {
 // last transaction, and nothing in the file shows that.)
 func TestEveryPageInUse(t *testing.T) {
 	path, step := busy(t), testenv.Length(7, 1)
-	for _, name := range []string{logName, imageName} {
+	for _, name := range []string{logName, statedb.FileName} {
 		older := newMatrix(t, path, name).sound
 		rewrite(t, path)
 		m := newMatrix(t, path, name)
@@ -332,8 +332,8 @@ func rewrite(t *testing.T, path string) {
 	must(t, d.log.DeleteRange(last-200, last))
 	must(t, d.log.StoreLogs(storetest.Commands(last-200, last+50)))
 	for round := range uint64(4) {
-		d.image.queue.push(someCapture(500+round, round+2))
-		must(t, d.image.writeQueue())
+		d.stateDB.Enqueue(someCapture(500+round, round+2))
+		must(t, d.stateDB.Flush())
 	}
 	must(t, d.Close())
 }
@@ -369,7 +369,7 @@ func (m *matrix) pages(older []byte, step int) {
 // is valid, because bbolt itself extends its files.
 func TestLengths(t *testing.T) {
 	path := small(t)
-	for _, name := range []string{logName, imageName} {
+	for _, name := range []string{logName, statedb.FileName} {
 		m := newMatrix(t, path, name)
 		used, size := usedPages(t, m.sound, len(m.sound))
 		end := (int(slices.Max(used)) + 1) * size
@@ -436,19 +436,19 @@ func TestHeadOfSoundChecksum(t *testing.T) {
 		},
 		logName + " none":      func(t *testing.T, b *bolt.Bucket) { must(t, b.Delete(format.HeadKey)) },
 		logName + " two heads": func(t *testing.T, b *bolt.Bucket) { must(t, b.Put([]byte("more"), b.Get(format.HeadKey))) },
-		imageName + " one record less": func(t *testing.T, b *bolt.Bucket) {
+		statedb.FileName + " one record less": func(t *testing.T, b *bolt.Bucket) {
 			h, err := format.DecodeStateHead(b.Get(format.HeadKey))
 			must(t, err)
 			h.Count--
 			must(t, b.Put(format.HeadKey, h.Encode()))
 		},
-		imageName + " another sum": func(t *testing.T, b *bolt.Bucket) {
+		statedb.FileName + " another sum": func(t *testing.T, b *bolt.Bucket) {
 			h, err := format.DecodeStateHead(b.Get(format.HeadKey))
 			must(t, err)
 			h.Sum++
 			must(t, b.Put(format.HeadKey, h.Encode()))
 		},
-		imageName + " another generation": func(t *testing.T, b *bolt.Bucket) {
+		statedb.FileName + " another generation": func(t *testing.T, b *bolt.Bucket) {
 			h, err := format.DecodeStateHead(b.Get(format.HeadKey))
 			must(t, err)
 			h.Generation++

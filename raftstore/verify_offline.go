@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
 
 // VerifyState verifies state.db in a data directory, and changes nothing. Its errors are those of
@@ -18,9 +19,9 @@ func verifyState(dir string) error {
 	if err != nil {
 		return err
 	}
-	state := &imageCheck{owner: f.owner()}
-	if err := boltfile.Verify(filepath.Join(dir, imageName), state.visit, state.finish); err != nil {
-		return nameDamagedFile(dir, imageName, err)
+	state := statedb.NewCheck(f.owner())
+	if err := boltfile.Verify(filepath.Join(dir, statedb.FileName), state.Visit, state.Finish); err != nil {
+		return nameDamagedFile(dir, statedb.FileName, err)
 	}
 	return nil
 }

@@ -24,13 +24,14 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
+	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// busy creates a directory with a log that has branch pages and overflow pages, and an
-// image with records of two kinds and packed renewals.
+// busy creates a directory with a log that has branch pages and overflow pages, and a
+// state DB with records of two kinds and packed renewals.
 func busy(t testing.TB) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "data")
@@ -48,25 +49,25 @@ func busy(t testing.TB) string {
 		must(t, d.log.StoreLogs(batch))
 	}
 	for round := range uint64(4) {
-		d.image.queue.push(someCapture(100*round, round))
-		must(t, d.image.writeQueue())
+		d.stateDB.Enqueue(someCapture(100*round, round))
+		must(t, d.stateDB.Flush())
 	}
 	must(t, d.Close())
 	return path
 }
 
-func someCapture(index, round uint64) *capture {
-	c := &capture{index: index, renewals: bytes.Repeat([]byte{byte(round)}, 3000)}
+func someCapture(index, round uint64) *statedb.Capture {
+	c := &statedb.Capture{Index: index, Renewals: bytes.Repeat([]byte{byte(round)}, 3000)}
 	for i := range uint64(300) {
 		kind := record.Kind(1 + i%2)
-		c.addChange(kind, format.IndexKey(i*(round+1)), fmt.Appendf(nil, "value %d of round %d", i, round))
+		c.Add(kind, format.IndexKey(i*(round+1)), fmt.Appendf(nil, "value %d of round %d", i, round))
 	}
-	c.addChange(record.KindMeta, format.IndexKey(4), nil)
+	c.Add(record.KindMeta, format.IndexKey(4), nil)
 	return c
 }
 
 // content returns the whole content of a directory, read in the way that a node reads
-// it.
+// it. It closes the state DB.
 func content(d *Dir) (map[string]string, error) {
 	all := make(map[string]string)
 	err := boltfile.CatchPanic(func() error {
@@ -79,7 +80,16 @@ func content(d *Dir) (map[string]string, error) {
 			all[fmt.Sprint("log ", i)] = fmt.Sprint(l.Type, l.Term, l.AppendedAt.UnixNano(), string(l.Data))
 		}
 		all["stable"] = fmt.Sprint(d.log.Head().Stable)
-		return d.image.db.View(func(tx *bolt.Tx) error { return dump(tx, all) })
+
+		if err := d.stateDB.Close(); err != nil {
+			return err
+		}
+		file, _, err := boltfile.OpenGrowable(filepath.Join(d.path, statedb.FileName))
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+		return file.View(func(tx *bolt.Tx) error { return dump(tx, all) })
 	})
 	return all, err
 }
@@ -101,7 +111,7 @@ func TestDamageIsNeverSilent(t *testing.T) {
 	want, err := content(d)
 	must(t, err)
 	must(t, d.Close())
-	for _, name := range []string{logName, imageName} {
+	for _, name := range []string{logName, statedb.FileName} {
 		sound, err := os.ReadFile(filepath.Join(path, name))
 		must(t, err)
 		var refusals, harmless int
@@ -207,7 +217,7 @@ func flipped(at int, bit byte) harm {
 // page at a time. The page is still valid, but a record is missing.
 func TestShortenedPagesAreRefused(t *testing.T) {
 	path := busy(t)
-	for _, name := range []string{logName, imageName} {
+	for _, name := range []string{logName, statedb.FileName} {
 		sound, err := os.ReadFile(filepath.Join(path, name))
 		must(t, err)
 		f, err := os.OpenFile(filepath.Join(path, name), os.O_RDWR, 0)
@@ -296,17 +306,17 @@ func trail(t *testing.T, s *Store, n uint64) {
 	must(t, s.reloadConfig(func(c *raft.ReloadableConfig) { c.TrailingLogs = n }))
 }
 
-// TestOlderImageIsMended puts back a state.db from before the newest snapshot. A crash
+// TestOlderStateDBIsReplaced puts back a state.db from before the newest snapshot. A crash
 // during the installation of that snapshot leaves the same files. Nothing is lost,
 // because the snapshot has the whole state.
-func TestOlderImageIsMended(t *testing.T) { synctest.Test(t, olderImageIsMended) }
+func TestOlderStateDBIsReplaced(t *testing.T) { synctest.Test(t, olderStateDBIsReplaced) }
 
-func olderImageIsMended(t *testing.T) {
+func olderStateDBIsReplaced(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
 	s := openSingle(t, path)
 	fill(t, s, 3)
 	must(t, s.Close())
-	putBack := copyOf(t, path, imageName)
+	putBack := copyOf(t, path, statedb.FileName)
 	s = openSingle(t, path)
 	epochs := fill(t, s, 6)
 	trail(t, s, 2)
@@ -450,7 +460,7 @@ func TestSnapshotInNeedIsChecked(t *testing.T) {
 		s := openSingle(t, path)
 		fill(t, s, 3)
 		must(t, s.machine.flush())
-		putBack := copyOf(t, path, imageName)
+		putBack := copyOf(t, path, statedb.FileName)
 		fill(t, s, 6)
 		must(t, s.Snapshot())
 		must(t, s.Close())

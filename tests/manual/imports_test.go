@@ -41,7 +41,8 @@ raftstore/internal/boltfile raftstore/internal/raftfix: internal/boltpages rafts
 raftstore/internal/replication raftstore/internal/storetest: raftstore/internal/*
 raftstore/internal/raftlog: raftstore/internal/*
 raftstore/internal/election: raftstore/internal/*
-raftstore: registry internal/boltpages raftstore/internal/*
+raftstore/internal/statedb: registry internal/boltpages raftstore/internal/*
+raftstore: registry raftstore/internal/*
 gossip/gossiptest internal/peer/peertest:
 gossip: gossip/gossiptest
 internal/sdk/callback internal/sdk/bootclock internal/sdk/private internal/sdk/defaultlog internal/sdk/holding:

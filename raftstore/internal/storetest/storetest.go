@@ -1,4 +1,4 @@
-// Package storetest holds the fixtures that the tests of raftstore and of its log share.
+// Package storetest holds the fixtures that the tests of raftstore and of its parts share.
 package storetest
 
 import (
@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -115,4 +116,16 @@ func must(t testing.TB, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// Frame returns the stream of a snapshot or backup with any payload.
+func Frame(t testing.TB, h format.FrameHeader, payload []byte) []byte {
+	t.Helper()
+	var b bytes.Buffer
+	h.Length = uint64(len(payload))
+	must(t, format.WriteFrame(&b, h, func(w io.Writer) (int64, error) {
+		n, err := w.Write(payload)
+		return int64(n), err
+	}))
+	return b.Bytes()
 }

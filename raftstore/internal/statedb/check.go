@@ -1,15 +1,18 @@
-package raftstore
+package statedb
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
+	"io"
 
+	"github.com/rollcall/rollcall/internal/boltpages"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 )
 
-// imageCheck verifies the records of state.db, and collects what is needed to open it.
-type imageCheck struct {
+// Check verifies the records of state.db, and collects what is needed to open it.
+type Check struct {
 	owner   format.FileOwner
 	foreign bool // the file comes from a snapshot, so that another node may own it
 
@@ -20,7 +23,14 @@ type imageCheck struct {
 	chunks uint64
 }
 
-func (c *imageCheck) visit(bucket string, key, value []byte) (err error) {
+// NewCheck returns a check for the file of a node.
+func NewCheck(owner format.FileOwner) *Check { return &Check{owner: owner} }
+
+// Head returns the head record. It is verified after Finish.
+func (c *Check) Head() format.StateHead { return c.head }
+
+// Visit verifies the next record. It is a boltpages.Visitor.
+func (c *Check) Visit(bucket string, key, value []byte) (err error) {
 	if bucket == format.HeadBucket {
 		decode := format.DecodeStateHead
 		if c.foreign {
@@ -39,7 +49,7 @@ func (c *imageCheck) visit(bucket string, key, value []byte) (err error) {
 	return c.visitRecord(bucket, key, value)
 }
 
-func (c *imageCheck) visitChunk(key, value []byte) error {
+func (c *Check) visitChunk(key, value []byte) error {
 	if !bytes.Equal(key, format.ChunkKey(c.chunks)) {
 		return fmt.Errorf("chunk %d of the lease renewals is missing", c.chunks)
 	}
@@ -48,7 +58,7 @@ func (c *imageCheck) visitChunk(key, value []byte) error {
 	return err
 }
 
-func (c *imageCheck) visitRecord(bucket string, key, value []byte) error {
+func (c *Check) visitRecord(bucket string, key, value []byte) error {
 	kind, ok := format.ParseKind(bucket)
 	if !ok {
 		return fmt.Errorf("unknown bucket %q", bucket)
@@ -59,7 +69,8 @@ func (c *imageCheck) visitRecord(bucket string, key, value []byte) error {
 	return err
 }
 
-func (c *imageCheck) finish() error {
+// Finish verifies that the visited records are those that the head record describes.
+func (c *Check) Finish() error {
 	switch {
 	case !c.found:
 		return errors.New("the head record is missing")
@@ -69,4 +80,19 @@ func (c *imageCheck) finish() error {
 		return fmt.Errorf("lease renewals are missing: there are %d of %d chunks", c.chunks, c.head.Chunks)
 	}
 	return nil
+}
+
+// VerifyCopy verifies each page and record of the state DB in a snapshot or backup of any node.
+func VerifyCopy(ctx context.Context, f io.ReaderAt, size int64) error {
+	check := &Check{foreign: true}
+	err := boltpages.Verify(f, size, func(bucket string, key, value []byte) error {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		return check.Visit(bucket, key, value)
+	})
+	if err != nil {
+		return err
+	}
+	return check.Finish()
 }

@@ -1,4 +1,4 @@
-package raftstore
+package statedb
 
 import (
 	"testing"
@@ -9,20 +9,20 @@ import (
 
 func TestTransactionEndsAtItsLimitOfPlaces(t *testing.T) {
 	var offset byte
-	toTenMailboxes := func(first byte) *capture {
-		c := new(capture)
+	toTenMailboxes := func(first byte) *Capture {
+		c := new(Capture)
 		offset++
 		for i := range byte(10) {
 			key := registry.BodyKey{7: first + i, 15: offset}
-			c.addChange(record.KindMessage, key[:], nil)
+			c.Add(record.KindMessage, key[:], nil)
 		}
 		return c
 	}
 	part := toTenMailboxes(10)
-	part.isPart = true
+	part.IsPart = true
 
 	for name, c := range map[string]struct {
-		second          *capture
+		second          *Capture
 		maxPlaces, want int
 	}{
 		"no limit":           {second: toTenMailboxes(10), maxPlaces: 0, want: 4},
@@ -30,7 +30,7 @@ func TestTransactionEndsAtItsLimitOfPlaces(t *testing.T) {
 		"the same mailboxes": {second: toTenMailboxes(0), maxPlaces: 15, want: 4},
 		"a part of history":  {second: part, maxPlaces: 15, want: 3},
 	} {
-		list := []*capture{toTenMailboxes(0), c.second, toTenMailboxes(0), toTenMailboxes(0)}
+		list := []*Capture{toTenMailboxes(0), c.second, toTenMailboxes(0), toTenMailboxes(0)}
 		if got := batchLen(list, c.maxPlaces); got != c.want {
 			t.Errorf("%s: got %d captures, want %d", name, got, c.want)
 		}

@@ -1,4 +1,4 @@
-package raftstore
+package statedb
 
 import (
 	"errors"
@@ -11,9 +11,9 @@ import (
 	bolt "go.etcd.io/bbolt"
 )
 
-// errOutgrown is the error of a copy of state.db that was ended so that the mapping
+// ErrOutgrown is the error of a copy of state.db that was ended so that the mapping
 // could grow. The copy can be started again at once.
-var errOutgrown = errors.New("state.db grew beyond its memory map while it was being copied; try again")
+var ErrOutgrown = errors.New("state.db grew beyond its memory map while it was being copied; try again")
 
 // copyTimeout is how long a write to state.db that may need a larger mapping waits for
 // running copies before it ends them.
@@ -23,44 +23,44 @@ const copyTimeout = time.Second
 // or compaction that is being written.
 type openCopies struct {
 	mu   sync.Mutex
-	open map[*imageReader]struct{}
+	open map[*reader]struct{}
 }
 
-func (c *openCopies) add(f *imageReader) {
+func (c *openCopies) add(r *reader) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.open == nil {
-		c.open = make(map[*imageReader]struct{})
+		c.open = make(map[*reader]struct{})
 	}
-	c.open[f] = struct{}{}
+	c.open[r] = struct{}{}
 }
 
-func (c *openCopies) remove(f *imageReader) {
+func (c *openCopies) remove(r *reader) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.open, f)
+	delete(c.open, r)
 }
 
-// abort makes all copies fail with errOutgrown: a copy that has not begun fails at
+// abort makes all copies fail with ErrOutgrown: a copy that has not begun fails at
 // once, the others fail at their next record.
 func (c *openCopies) abort() {
 	c.mu.Lock()
 	open := slices.Collect(maps.Keys(c.open))
 	c.mu.Unlock()
-	for _, f := range open {
-		f.endForGrowth()
+	for _, r := range open {
+		r.endForGrowth()
 	}
 }
 
 // update changes state.db in one transaction. If more than half of the mapping is in
 // use, the transaction may need a larger one, which has to wait for running copies.
 // They are ended after copyTimeout.
-func (m *image) update(change func(*bolt.Tx) error) error {
-	if 2*m.size.Load() > uint64(m.mapping) {
+func (db *DB) update(change func(*bolt.Tx) error) error {
+	if 2*db.size.Load() > uint64(db.mapping) {
 		ended := make(chan struct{})
-		timer := time.AfterFunc(m.copyTimeout, func() {
+		timer := time.AfterFunc(db.copyTimeout, func() {
 			defer close(ended)
-			m.openCopies.abort()
+			db.openCopies.abort()
 		})
 		defer func() {
 			if !timer.Stop() {
@@ -68,13 +68,12 @@ func (m *image) update(change func(*bolt.Tx) error) error {
 			}
 		}()
 	}
-	return m.db.Update(change)
+	return db.file.Update(change)
 }
 
-// imageReader reads the image exactly as of one capture: a snapshot at Raft's index 7
+// reader reads the file exactly as of one capture: a snapshot at Raft's index 7
 // must not contain any change of entry 8.
-type imageReader struct {
-	backup bool // the reader is for a backup
+type reader struct {
 	// outgrown is set when the copy has to end, because state.db needs a larger mapping.
 	outgrown atomic.Bool
 
@@ -87,37 +86,36 @@ type imageReader struct {
 }
 
 // beginRead opens the read transaction, right after the capture was written.
-func (r *imageReader) beginRead(db *bolt.DB, all *openCopies) {
+func (r *reader) beginRead(file *bolt.DB, all *openCopies) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.released {
 		return
 	}
-	if r.tx, r.err = db.Begin(false); r.err == nil {
+
+	r.tx, r.err = file.Begin(false)
+	if r.err == nil {
 		r.registeredIn = all
 		all.add(r)
 	}
 }
 
-// interrupted returns errOutgrown if the copy has to end.
-func (r *imageReader) interrupted() error {
+// interrupted returns ErrOutgrown if the copy has to end.
+func (r *reader) interrupted() error {
 	if r.outgrown.Load() {
-		return errOutgrown
+		return ErrOutgrown
 	}
 	return nil
 }
 
-func (r *imageReader) setError(err error) {
-	if r == nil {
-		return
-	}
+func (r *reader) setError(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.err = err
 }
 
 // startCopy returns the open transaction. The caller may use it until release.
-func (r *imageReader) startCopy() (*bolt.Tx, error) {
+func (r *reader) startCopy() (*bolt.Tx, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.inUse = true
@@ -127,17 +125,17 @@ func (r *imageReader) startCopy() (*bolt.Tx, error) {
 // endForGrowth ends a transaction that is not being copied yet, and makes a running
 // copy stop at its next record. It must not wait for a copy to begin, because that waits
 // for the write that needs the mapping.
-func (r *imageReader) endForGrowth() {
+func (r *reader) endForGrowth() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.outgrown.Store(true)
 	if !r.inUse && r.tx != nil {
-		r.err = errors.Join(errOutgrown, r.close())
+		r.err = errors.Join(ErrOutgrown, r.close())
 	}
 }
 
 // release ends the transaction, or prevents it from being opened.
-func (r *imageReader) release() error {
+func (r *reader) release() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.released = true
@@ -147,7 +145,7 @@ func (r *imageReader) release() error {
 	return r.close()
 }
 
-func (r *imageReader) close() error {
+func (r *reader) close() error {
 	tx := r.tx
 	r.tx = nil
 	r.registeredIn.remove(r)

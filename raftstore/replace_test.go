@@ -13,11 +13,11 @@ import (
 )
 
 // streamOf returns a snapshot or a backup of a state with one lease, and the digest of that state.
-func streamOf(t *testing.T, reader *imageReader) (*sink, uint64) {
+func streamOf(t *testing.T, p purpose) (*sink, uint64) {
 	t.Helper()
 	source := newMachine(t)
 	source.apply(t, 9, grant("new"))
-	snapshot, err := source.snapshot(reader)
+	snapshot, err := source.snapshot(p)
 	must(t, err)
 	defer snapshot.Release()
 
@@ -36,7 +36,7 @@ func TestOldReplicaGoesFirstOnlyIfMemoryIsShort(t *testing.T) {
 		"short":    {limit: 1 << 10},
 	} {
 		t.Run(name, func(t *testing.T) {
-			stream, want := streamOf(t, new(imageReader))
+			stream, want := streamOf(t, forRaft)
 			m := newMachine(t)
 			m.memory = c.limit
 			m.apply(t, 1, grant("old"))
@@ -50,7 +50,7 @@ func TestOldReplicaGoesFirstOnlyIfMemoryIsShort(t *testing.T) {
 				kept = old.Value() != nil
 				return m.newReplica()
 			}
-			next, err := m.image.prepare(a)
+			next, err := m.prepare(a)
 			must(t, err)
 			must(t, m.replaceState(next, 9, 1, nil))
 			must(t, m.flush())
@@ -59,7 +59,7 @@ func TestOldReplicaGoesFirstOnlyIfMemoryIsShort(t *testing.T) {
 				t.Errorf("got the old replica in memory during the load: %v, want %v", kept, c.wantKept)
 			}
 			stored := registry.NewReplica("n1")
-			must(t, loadImage(m.image.db, stored))
+			must(t, m.stateDB.Load(stored))
 			if m.replica.Digest() != want || stored.Digest() != want {
 				t.Errorf("got the digests %x in memory and %x on disk, want %x", m.replica.Digest(), stored.Digest(), want)
 			}
@@ -68,7 +68,7 @@ func TestOldReplicaGoesFirstOnlyIfMemoryIsShort(t *testing.T) {
 }
 
 func TestFailedLoadInPlaceStopsTheNodeWithItsOldState(t *testing.T) {
-	stream, _ := streamOf(t, new(imageReader))
+	stream, _ := streamOf(t, forRaft)
 	m := newMachine(t)
 	m.memory = 1 << 10
 	m.apply(t, 1, grant("old"))
@@ -76,9 +76,9 @@ func TestFailedLoadInPlaceStopsTheNodeWithItsOldState(t *testing.T) {
 
 	a := m.newInstallRequest()
 	a.source = stream
-	next, err := m.image.prepare(a)
+	next, err := m.prepare(a)
 	must(t, err)
-	must(t, next.db.Close())
+	must(t, next.file.Close())
 
 	if err := m.replaceState(next, 9, 1, nil); err == nil || m.broken == nil {
 		t.Errorf("got the error %v, and stopped with %v, want both", err, m.broken)
@@ -89,7 +89,7 @@ func TestFailedLoadInPlaceStopsTheNodeWithItsOldState(t *testing.T) {
 }
 
 func TestBackupBeyondTheMemoryIsRefused(t *testing.T) {
-	stream, _ := streamOf(t, &imageReader{backup: true})
+	stream, _ := streamOf(t, forBackup)
 	backup, err := io.ReadAll(stream)
 	must(t, err)
 

@@ -1,4 +1,4 @@
-package raftstore
+package statedb
 
 import (
 	"cmp"
@@ -29,45 +29,56 @@ type changedRecords map[recordName]struct{}
 
 // noteChanges records what a batch changes, if a compaction is running. head is the head after the
 // batch. The caller holds writeLock.
-func (m *image) noteChanges(batch []*capture, head format.StateHead) {
-	if m.changed == nil || len(m.changed) > maxChangedRecords {
+func (db *DB) noteChanges(batch []*Capture, head format.StateHead) {
+	if db.changed == nil || len(db.changed) > maxChangedRecords {
 		return
 	}
+
 	var buckets [1 << 8]string
 	for _, c := range batch {
 		for _, r := range c.records {
 			if buckets[r.kind] == "" {
 				buckets[r.kind] = format.KindBucket(r.kind)
 			}
-			m.changed[recordName{buckets[r.kind], string(r.key)}] = struct{}{}
+			db.changed[recordName{buckets[r.kind], string(r.key)}] = struct{}{}
 		}
 	}
-	if head.Generation != m.head.Generation {
-		for i := range max(head.Chunks, m.head.Chunks) {
-			m.changed[recordName{format.RenewalsBucket, string(format.ChunkKey(i))}] = struct{}{}
+
+	if head.Generation != db.head.Generation {
+		for i := range max(head.Chunks, db.head.Chunks) {
+			db.changed[recordName{format.RenewalsBucket, string(format.ChunkKey(i))}] = struct{}{}
 		}
 	}
-	m.changed[recordName{format.HeadBucket, string(format.HeadKey)}] = struct{}{}
+	db.changed[recordName{format.HeadBucket, string(format.HeadKey)}] = struct{}{}
 }
 
-// imageCompaction is a compaction of state.db.
-type imageCompaction struct {
+// compaction is a compaction of state.db.
+type compaction struct {
 	boltfile.Compaction
-	image  *image
+	db     *DB
 	source *bolt.DB // the file that is copied; a snapshot may replace it meanwhile
 }
 
-// compact replaces state.db with a packed copy. Only one call may run at a time.
-func (m *image) compact(ctx context.Context, checkSpace func(bytes uint64) error) (err error) {
-	reader, check := new(imageReader), &imageCheck{owner: m.owner}
-	c := &imageCompaction{image: m, Compaction: boltfile.Compaction{
-		Op: "compact image", Path: m.path, CheckSpace: checkSpace, Visit: check.visit, Finish: check.finish,
+// Compact replaces state.db with a packed copy, unless checkSpace refuses the size of that copy. Only
+// one call may run at a time. After ErrReplaced, ErrOutgrown or boltfile.ErrOvertaken the caller may
+// try again at once.
+func (db *DB) Compact(ctx context.Context, checkSpace func(bytes uint64) error) (err error) {
+	reader := new(reader)
+	check := NewCheck(db.owner)
+	c := &compaction{db: db, Compaction: boltfile.Compaction{
+		Op:          "compact image", // a label of a metric, and a part of the names of failpoints
+		Path:        db.path,
+		CheckSpace:  checkSpace,
+		Visit:       check.Visit,
+		Finish:      check.Finish,
 		Interrupted: func() error { return cmp.Or(ctx.Err(), reader.interrupted()) },
 	}}
-	m.writeLock.Lock()
-	c.source, m.changed = m.db, make(changedRecords)
-	reader.beginRead(m.db, &m.openCopies)
-	m.writeLock.Unlock()
+
+	db.writeLock.Lock()
+	c.source = db.file
+	db.changed = make(changedRecords)
+	reader.beginRead(db.file, &db.openCopies)
+	db.writeLock.Unlock()
 	defer func() {
 		c.takeChanged(nil)
 		err = errors.Join(err, c.Close())
@@ -80,26 +91,28 @@ func (m *image) compact(ctx context.Context, checkSpace func(bytes uint64) error
 	if err := errors.Join(err, reader.release()); err != nil {
 		return err
 	}
+
 	if err := c.OpenCopy(); err != nil {
 		return err
 	}
-	if err := c.CatchUp(func() (int, error) { return c.copyChanged(c.takeChanged(make(changedRecords))) }); err != nil {
+	round := func() (int, error) { return c.copyChanged(c.takeChanged(make(changedRecords))) }
+	if err := c.CatchUp(round); err != nil {
 		return err
 	}
 	return c.swap()
 }
 
 // takeChanged returns the changed records, and collects further ones in next.
-func (c *imageCompaction) takeChanged(next changedRecords) changedRecords {
-	c.image.writeLock.Lock()
-	defer c.image.writeLock.Unlock()
-	changed := c.image.changed
-	c.image.changed = next
+func (c *compaction) takeChanged(next changedRecords) changedRecords {
+	c.db.writeLock.Lock()
+	defer c.db.writeLock.Unlock()
+	changed := c.db.changed
+	c.db.changed = next
 	return changed
 }
 
 // copyChanged brings some records of the copy up to date.
-func (c *imageCompaction) copyChanged(changed changedRecords) (bytes int, err error) {
+func (c *compaction) copyChanged(changed changedRecords) (bytes int, err error) {
 	if len(changed) > maxChangedRecords {
 		return 0, boltfile.ErrOvertaken
 	}
@@ -108,21 +121,23 @@ func (c *imageCompaction) copyChanged(changed changedRecords) (bytes int, err er
 		if err != nil {
 			return 0, err
 		}
-		names, bytes = names[copied:], bytes+size
+		names = names[copied:]
+		bytes += size
 	}
 	return bytes, nil
 }
 
 // copySome copies the first of some records, up to boltfile.CatchUpBytes, in one transaction.
-func (c *imageCompaction) copySome(names []recordName) (copied, bytes int, err error) {
-	from, err := c.image.beginRead()
+func (c *compaction) copySome(names []recordName) (copied, bytes int, err error) {
+	from, err := c.db.beginRead()
 	if err != nil {
 		return 0, 0, err
 	}
 	defer from.Rollback()
 	if from.DB() != c.source {
-		return 0, 0, errReplaced
+		return 0, 0, ErrReplaced
 	}
+
 	err = c.DB.Update(func(to *bolt.Tx) error {
 		for ; copied < len(names) && bytes < boltfile.CatchUpBytes; copied++ {
 			size, err := copyRecord(from, to, names[copied])
@@ -151,19 +166,22 @@ func copyRecord(from, to *bolt.Tx, name recordName) (bytes int, err error) {
 }
 
 // swap puts the copy in the place of state.db.
-func (c *imageCompaction) swap() error {
-	m := c.image
-	m.writeLock.Lock()
-	defer m.writeLock.Unlock()
-	if m.db != c.source {
-		return errReplaced
+func (c *compaction) swap() error {
+	db := c.db
+	db.writeLock.Lock()
+	defer db.writeLock.Unlock()
+	if db.file != c.source {
+		return ErrReplaced
 	}
-	if err := c.Replace(m.disk.WriteInBackground, func() (int, error) { return c.copyChanged(m.changed) }); err != nil {
+
+	lastRound := func() (int, error) { return c.copyChanged(db.changed) }
+	if err := c.Replace(db.disk.WriteInBackground, lastRound); err != nil {
 		return err
 	}
-	m.swapLock.Lock()
-	defer m.swapLock.Unlock()
-	m.useFile(c.DB, c.Mapping)
+
+	db.swapLock.Lock()
+	defer db.swapLock.Unlock()
+	db.useFile(c.DB, c.Mapping)
 	c.DB = nil
 	return nil
 }
