@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
@@ -240,7 +241,7 @@ func TestABackupIsCheckedWhole(t *testing.T) {
 		t.Fatalf("with something behind: %v", err)
 	}
 	must(t, s.Snapshot())
-	bins, _ := filepath.Glob(filepath.Join(path, snapshotsName, "*", "state.bin"))
+	bins, _ := filepath.Glob(filepath.Join(path, snapshots.DirName, "*", "state.bin"))
 	snapshot, err := os.ReadFile(bins[0])
 	must(t, err)
 	if _, err := s.Upload(bytes.NewReader(snapshot)); !errors.Is(err, ErrBackup) {

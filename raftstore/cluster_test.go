@@ -14,7 +14,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -304,7 +306,7 @@ func newestState(t *testing.T, s *Store) string {
 	if err != nil || len(list) == 0 {
 		t.Fatalf("snapshots %v, %v", list, err)
 	}
-	return filepath.Join(s.cfg.Dir.path, snapshotsName, list[0].ID, "state.bin")
+	return filepath.Join(s.cfg.Dir.path, snapshots.DirName, list[0].ID, "state.bin")
 }
 
 // TestLeadershipIsToldWithItsTerm disconnects the leader and connects it again, many

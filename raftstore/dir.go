@@ -16,10 +16,12 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/lib/disk"
+	"github.com/rollcall/rollcall/raftstore/damage"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
@@ -55,10 +57,9 @@ func newIncarnation() string {
 
 // Names of files in a data directory.
 const (
-	nodeName      = "node.json"
-	logName       = raftlog.FileName
-	journalName   = raftlog.JournalName
-	snapshotsName = "snapshots"
+	nodeName    = "node.json"
+	logName     = raftlog.FileName
+	journalName = raftlog.JournalName
 )
 
 // Dir is an open and verified data directory. No other process can use it until Close.
@@ -82,7 +83,7 @@ type Dir struct {
 
 // OpenDir opens the data directory of a node. If the directory is missing or empty,
 // OpenDir creates it durably. Otherwise it verifies every file, and returns a
-// *DamageError for one that cannot be trusted. It returns ErrInUse at once if another
+// *damage.Error for one that cannot be trusted. It returns ErrInUse at once if another
 // process holds the directory.
 func OpenDir(path, node string) (*Dir, error) {
 	if node == "" {
@@ -116,8 +117,8 @@ func explainPermission(err error, dir string) error {
 		return err
 	}
 	remedy := fmt.Sprintf("run rollcall as the owner of the data directory, or give the directory to this user: chown -R %d %s", os.Geteuid(), dir)
-	if _, ok := errors.AsType[*DamageError](err); ok {
-		return &DamageError{Path: cause.Path, Problem: "cannot be opened", Remedy: remedy, Err: cause.Err}
+	if _, ok := errors.AsType[*damage.Error](err); ok {
+		return &damage.Error{Path: cause.Path, Problem: "cannot be opened", Remedy: remedy, Err: cause.Err}
 	}
 	return fmt.Errorf("%w; %s", err, remedy)
 }
@@ -130,7 +131,7 @@ func (d *Dir) open(node string) error {
 		return fmt.Errorf("open data directory: %w", err)
 	}
 	if f.Node != node {
-		return &DamageError{
+		return &damage.Error{
 			Path:    filepath.Join(d.path, nodeName),
 			Problem: fmt.Sprintf("belongs to node %q, not %q", f.Node, node),
 			Remedy:  fmt.Sprintf("start with --node-id %s or choose another --data-dir", f.Node),
@@ -287,7 +288,7 @@ func ensureNodeFile(dir, node string) (nodeFile, error) {
 }
 
 // dataFiles lists all that a data directory may hold besides node.json and temporary files.
-var dataFiles = []string{logName, journalName, statedb.FileName, snapshotsName, caughtUpName, appliedName, originName, seatsName, securedName}
+var dataFiles = []string{logName, journalName, statedb.FileName, snapshots.DirName, caughtUpName, appliedName, originName, seatsName, securedName}
 
 // checkEmptyDir refuses a directory that has no node.json but other files.
 func checkEmptyDir(dir string) error {
@@ -299,10 +300,10 @@ func checkEmptyDir(dir string) error {
 		name := e.Name()
 		switch {
 		case slices.Contains(dataFiles, name):
-			return newDamageError(filepath.Join(dir, nodeName), "missing, although there is a "+name, nil)
+			return damage.New(filepath.Join(dir, nodeName), "missing, although there is a "+name, nil)
 		case strings.HasPrefix(name, "."), strings.HasSuffix(name, durable.TempSuffix), name == "lost+found":
 		default:
-			return &DamageError{
+			return &damage.Error{
 				Path: dir, Problem: "contains a file that does not belong to rollcall: " + name,
 				Remedy: "choose an empty or a new directory with --data-dir",
 			}
@@ -328,7 +329,7 @@ func creationSteps(dir string, f *nodeFile) []func() error {
 	return []func() error{
 		func() error { return raftlog.Create(dir, f.owner()) },
 		func() error { return statedb.Create(dir, f.owner()) },
-		func() error { return durable.MakeDir(filepath.Join(dir, snapshotsName)) },
+		func() error { return durable.MakeDir(filepath.Join(dir, snapshots.DirName)) },
 		func() error {
 			f.Complete = true
 			return f.write(dir)

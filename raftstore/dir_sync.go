@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
@@ -22,10 +23,12 @@ const metaBytes = 2 * 64 << 10
 // All other files are synced before they get their names, so their directories suffice.
 // journal.Reopen syncs the journal.
 func (d *Dir) syncFiles() error {
-	snapshots := filepath.Join(d.path, snapshotsName)
 	err := errors.Join(
-		syncDB(filepath.Join(d.path, logName)), syncDB(filepath.Join(d.path, statedb.FileName)),
-		durable.SyncDir(filepath.Join(snapshots, d.snapshot.ID)), durable.SyncDir(snapshots), durable.SyncDir(d.path),
+		syncDB(filepath.Join(d.path, logName)),
+		syncDB(filepath.Join(d.path, statedb.FileName)),
+		durable.SyncDir(snapshots.Path(d.path, d.snapshot.ID)),
+		durable.SyncDir(filepath.Join(d.path, snapshots.DirName)),
+		durable.SyncDir(d.path),
 	)
 	if err != nil {
 		return fmt.Errorf("sync the data directory: %w", err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
@@ -53,7 +54,7 @@ func TestFirstStartIsDurableAndKept(t *testing.T) {
 	if d.Identity() != id || d.Promise() != p {
 		t.Fatalf("after a restart: %+v, %+v", d.Identity(), d.Promise())
 	}
-	for _, name := range []string{logName, statedb.FileName, nodeName, snapshotsName} {
+	for _, name := range []string{logName, statedb.FileName, nodeName, snapshots.DirName} {
 		if _, err := os.Stat(filepath.Join(path, name)); err != nil {
 			t.Error(err)
 		}
@@ -113,7 +114,7 @@ var wrongFiles = []struct {
 	{"node.json missing", remove(nodeName), nodeName},
 	{"raft.db missing", remove(logName), logName},
 	{"state.db missing", remove(statedb.FileName), statedb.FileName},
-	{"snapshots missing", remove(snapshotsName), snapshotsName},
+	{"snapshots missing", remove(snapshots.DirName), snapshots.DirName},
 	{"node.json emptied", empty(nodeName), nodeName},
 	{"raft.db emptied", empty(logName), logName},
 	{"state.db emptied", empty(statedb.FileName), statedb.FileName},
@@ -126,8 +127,8 @@ var wrongFiles = []struct {
 	{"node.json is not JSON", overwrite(nodeName, "hello"), nodeName},
 	{"node.json of another format", overwrite(nodeName, string(nodeFile{Format: 9, Node: "n1"}.encode())), nodeName},
 	{"snapshots is a file", func(path, _ string) error {
-		return errors.Join(os.Remove(filepath.Join(path, snapshotsName)), os.WriteFile(filepath.Join(path, snapshotsName), nil, 0o600))
-	}, snapshotsName},
+		return errors.Join(os.Remove(filepath.Join(path, snapshots.DirName)), os.WriteFile(filepath.Join(path, snapshots.DirName), nil, 0o600))
+	}, snapshots.DirName},
 }
 
 func remove(name string) func(string, string) error {

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 )
 
 // scriptedFollower is a store to which the test sends the requests of a leader.
@@ -209,10 +210,10 @@ func TestGapAfterARepeatedSnapshotIsRepaired(t *testing.T) {
 		must(t, err)
 		must(t, f.Close())
 		_, err = OpenDir(f.path, "n1")
-		refused(t, err, snapshotsName) // nothing explains the gap
+		refused(t, err, snapshots.DirName) // nothing explains the gap
 
-		snapshots := filepath.Join(f.path, snapshotsName)
-		must(t, os.CopyFS(filepath.Join(snapshots, "2-10-0"), os.DirFS(filepath.Join(snapshots, list[0].ID))))
+		dir := filepath.Join(f.path, snapshots.DirName)
+		must(t, os.CopyFS(filepath.Join(dir, "2-10-0"), os.DirFS(filepath.Join(dir, list[0].ID))))
 		f.open()
 		f.restart()
 		f.expectApplied(10)

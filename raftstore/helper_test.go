@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/goleak"
 
+	"github.com/rollcall/rollcall/raftstore/damage"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
@@ -40,12 +41,12 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// refused checks that err is a DamageError that names the file and a remedy.
+// refused checks that err is a damage.Error that names the file and a remedy.
 func refused(t testing.TB, err error, file string) {
 	t.Helper()
-	d, ok := errors.AsType[*DamageError](err)
+	d, ok := errors.AsType[*damage.Error](err)
 	if !ok {
-		t.Fatalf("got %v, want a DamageError of %s", err, file)
+		t.Fatalf("got %v, want a damage.Error of %s", err, file)
 	}
 	if filepath.Base(d.Path) != file || d.Remedy == "" {
 		t.Fatalf("refused %q with remedy %q, want %s", d.Path, d.Remedy, file)

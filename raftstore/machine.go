@@ -71,7 +71,7 @@ type machine struct {
 	restoreProgress atomic.Pointer[restoreProgress]
 
 	// prepared is the state of the snapshot that Raft is about to install, loaded in
-	// advance by snapshotReceiver; nil if there is none.
+	// advance by prepareSnapshot; nil if there is none.
 	prepared atomic.Pointer[preparedState]
 
 	applied, revision atomic.Uint64

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/rollcall/rollcall/raftstore/damage"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
@@ -93,13 +94,13 @@ func readNodeFile(dir string) (nodeFile, error) {
 	}
 	f, err := decodeNodeFile(b)
 	if errors.Is(err, registry.ErrNewerRules) {
-		return f, &DamageError{
+		return f, &damage.Error{
 			Path: path, Problem: "written by a newer version of rollcall", Err: err,
 			Remedy: "start that version, or a later one",
 		}
 	}
 	if err != nil {
-		return f, newDamageError(path, "damaged", err)
+		return f, damage.New(path, "damaged", err)
 	}
 	return f, nil
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/rollcall/rollcall/raftstore/damage"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 )
 
@@ -31,7 +32,7 @@ func (o Origin) encode() []byte {
 }
 
 // ReadOrigin reads the record of a data directory, which may be in use. It returns a
-// *DamageError for a damaged record.
+// *damage.Error for a damaged record.
 func ReadOrigin(dir string) (Origin, error) {
 	var o Origin
 	path := filepath.Join(dir, originName)
@@ -43,7 +44,7 @@ func ReadOrigin(dir string) (Origin, error) {
 		return o, explainPermission(err, dir)
 	}
 	if _, err := fmt.Sscanf(string(b), originFormat, &o.ClusterID, &o.Implicit, &o.FencedBy); err != nil || !bytes.Equal(b, o.encode()) {
-		return Origin{}, &DamageError{
+		return Origin{}, &damage.Error{
 			Path: path, Problem: "damaged",
 			Remedy: "make sure that no other cluster lists this node (rollcall cluster status), then delete this file",
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -31,7 +32,7 @@ func TestCopiesHaveNoAcknowledgedBodies(t *testing.T) {
 		}
 		backup, _ := backupOf(t, s)
 		must(t, s.Snapshot())
-		names, err := filepath.Glob(filepath.Join(path, snapshotsName, "*", "state.bin"))
+		names, err := filepath.Glob(filepath.Join(path, snapshots.DirName, "*", "state.bin"))
 		must(t, err)
 		snapshot, err := os.ReadFile(names[0])
 		must(t, err)

@@ -14,6 +14,8 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
+	"github.com/rollcall/rollcall/raftstore/damage"
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
 
@@ -26,8 +28,8 @@ func TestRecoveryAsRootKeepsTheOwner(t *testing.T) {
 	}
 	outside := filepath.Join(t.TempDir(), "file")
 	must(t, os.WriteFile(outside, nil, 0o600))
-	must(t, os.Symlink(outside, filepath.Join(path, snapshotsName, "symlink")))
-	must(t, os.Link(outside, filepath.Join(path, snapshotsName, "hardlink")))
+	must(t, os.Symlink(outside, filepath.Join(path, snapshots.DirName, "symlink")))
+	must(t, os.Link(outside, filepath.Join(path, snapshots.DirName, "hardlink")))
 	d := openDir(t, path) // as a server that root has started
 	must(t, d.SetOrigin(Origin{ClusterID: "c"}))
 	must(t, d.SetSecured(true))
@@ -45,7 +47,7 @@ func TestRecoveryAsRootKeepsTheOwner(t *testing.T) {
 
 func TestInaccessibleFileIsNotCalledDamaged(t *testing.T) {
 	denied := &fs.PathError{Op: "open", Path: "/data/state.db", Err: syscall.EACCES}
-	for _, err := range []error{denied, nameDamagedFile("/data", statedb.FileName, denied)} {
+	for _, err := range []error{denied, damage.InFile("/data", statedb.FileName, denied)} {
 		if got := explainPermission(err, "/data").Error(); !strings.Contains(got, "chown -R") || strings.Contains(got, "damaged") {
 			t.Error(got)
 		}
@@ -78,7 +80,7 @@ func TestSnapshotsResumeQuietlyAfterDescriptorsRanOut(t *testing.T) {
 		if n := strings.Count(log.String(), "too many open files"); n == 0 || n > 2 {
 			t.Errorf("%d lines in a minute:\n%s", n, &log)
 		}
-		if left, err := os.ReadDir(filepath.Join(path, snapshotsName)); err != nil || len(left) != 1 || strings.HasSuffix(left[0].Name(), ".tmp") {
+		if left, err := os.ReadDir(filepath.Join(path, snapshots.DirName)); err != nil || len(left) != 1 || strings.HasSuffix(left[0].Name(), ".tmp") {
 			t.Errorf("want one snapshot, got %v, %v", left, err)
 		}
 	})

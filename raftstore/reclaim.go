@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"time"
@@ -148,17 +146,4 @@ func (s *Store) trailingBytes() uint64 {
 		bytes = min(bytes, s.stateDB.Usage().Live/2)
 	}
 	return max(bytes, s.space.diskSize().slack())
-}
-
-// removeOldSnapshots removes all snapshots but the newest: those that an earlier release has kept,
-// and those whose removal a crash has interrupted.
-func (d *Dir) removeOldSnapshots() error {
-	dir := filepath.Join(d.path, snapshotsName)
-	entries, err := os.ReadDir(dir)
-	for _, e := range entries {
-		if _, _, ok := parseSnapshotName(e.Name()); ok && e.Name() != d.snapshot.ID {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
-		}
-	}
-	return err
 }

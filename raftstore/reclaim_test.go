@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
 
@@ -84,9 +85,9 @@ func TestSpaceReturnsAfterABacklog(t *testing.T) {
 				t.Errorf("%s: %v, %v", name, info, err)
 			}
 		}
-		stateReplaced, logReplaced, snapshot := watchFile(t, s, statedb.FileName), watchFile(t, s, logName), s.keeper.current().id
+		stateReplaced, logReplaced, snapshot := watchFile(t, s, statedb.FileName), watchFile(t, s, logName), newestSnapshotID(t, s)
 		backoff.Sleep(t.Context(), time.Hour)
-		if stateReplaced() || logReplaced() || s.keeper.current().id != snapshot {
+		if stateReplaced() || logReplaced() || newestSnapshotID(t, s) != snapshot {
 			t.Error("the store continues to compact")
 		}
 		afterCrash(t, s).machine.hasBody(t, 1, true)
@@ -210,7 +211,7 @@ func TestAStartRemovesOldSnapshots(t *testing.T) {
 		fill(t, s, 3)
 		must(t, s.Snapshot())
 		must(t, s.Close())
-		old := filepath.Join(path, snapshotsName, "1-1-1") // without meta.json, Raft would never remove it
+		old := filepath.Join(path, snapshots.DirName, "1-1-1") // without meta.json, Raft would never remove it
 		must(t, errors.Join(os.Mkdir(old, 0o700), os.WriteFile(filepath.Join(old, "state.bin"), []byte("old"), 0o600)))
 		openSingle(t, path)
 		if list, err := os.ReadDir(filepath.Dir(old)); err != nil || len(list) != 1 || list[0].Name() == "1-1-1" {

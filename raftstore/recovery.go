@@ -3,16 +3,18 @@ package raftstore
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"path/filepath"
 	"slices"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/rollcall/rollcall/raftstore/damage"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -46,7 +48,7 @@ type RecoveryInfo struct {
 }
 
 // OpenRecovery opens the directory of a stopped node and reads its state, including all
-// entries of its log. The error is ErrInUse if the node runs, a *DamageError if the
+// entries of its log. The error is ErrInUse if the node runs, a *damage.Error if the
 // directory cannot be trusted, ErrNoState, or an error of the disk.
 func OpenRecovery(path string) (*Recovery, error) {
 	f, err := readNodeFile(path)
@@ -103,16 +105,12 @@ func (r *Recovery) loadReplica() error {
 	if m.stateDB.Covers(snapshot.Index) {
 		replica := m.newReplica()
 		if err := m.stateDB.Load(replica); err != nil {
-			return nameDamagedFile(r.dir.path, statedb.FileName, err)
+			return damage.InFile(r.dir.path, statedb.FileName, err)
 		}
 		m.setReplica(replica, snapshot.Index, snapshot.Term, nil)
 		return nil
 	}
-	store, err := openSnapshots(r.dir.path, hclog.NewNullLogger())
-	if err != nil {
-		return err
-	}
-	_, source, err := store.Open(snapshot.ID)
+	source, err := snapshots.Read(r.dir.path, snapshot.ID)
 	if err != nil {
 		return err
 	}
@@ -210,28 +208,24 @@ func (r *Recovery) restartState(clusterID string) error {
 
 // writeSnapshot writes the new state as a snapshot with this node as the only voter.
 func (r *Recovery) writeSnapshot(self Server) error {
-	files, err := openSnapshots(r.dir.path, hclog.NewNullLogger())
-	if err != nil {
-		return err
-	}
-	_, transport := raft.NewInmemTransport(raft.ServerAddress(self.Addr))
-	defer transport.Close()
 	m := r.machine
-	only := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(self.ID), Address: raft.ServerAddress(self.Addr)}}}
-	index := m.applied.Load()
-	sink, err := checkedSnapshots{SnapshotStore: files, dir: filepath.Join(r.dir.path, snapshotsName)}.Create(raft.SnapshotVersionMax, index, m.term, only, index, transport)
-	if err != nil {
-		return err
+	only := raft.Server{ID: raft.ServerID(self.ID), Address: raft.ServerAddress(self.Addr)}
+	meta := raft.SnapshotMeta{
+		Version:            raft.SnapshotVersionMax,
+		Index:              m.applied.Load(),
+		Term:               m.term,
+		Configuration:      raft.Configuration{Servers: []raft.Server{only}},
+		ConfigurationIndex: m.applied.Load(),
 	}
-	snapshot, err := m.snapshot(forRaft)
-	if err != nil {
-		return errors.Join(err, sink.Cancel())
-	}
-	defer snapshot.Release()
-	if err := snapshot.Persist(sink); err != nil {
-		return errors.Join(err, sink.Cancel())
-	}
-	return sink.Close()
+
+	return snapshots.Write(r.dir.path, meta, func(w io.Writer) error {
+		snapshot, err := m.snapshot(forRaft)
+		if err != nil {
+			return err
+		}
+		defer snapshot.Release()
+		return snapshot.Stream(w)
+	})
 }
 
 // Close removes the temporary files and releases the directory.
@@ -242,4 +236,10 @@ func (r *Recovery) Close() error {
 		err = r.machine.stateDB.Close()
 	}
 	return errors.Join(err, durable.RemoveSpools(r.dir.path), r.dir.Close())
+}
+
+// SnapshotDamaged reports whether the node refuses to start because of a damaged snapshot, which
+// Commit replaces.
+func (r *Recovery) SnapshotDamaged() bool {
+	return snapshots.VerifyCopy(r.dir.path, r.dir.snapshot.ID) != nil
 }

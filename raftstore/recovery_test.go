@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -86,9 +87,9 @@ func TestRecoveryTwice(t *testing.T) {
 		c.stop("n1")
 		c.stop("n2")
 		_, first := recovered(t, c.path("n1"))
-		snapshots := filepath.Join(c.path("n1"), snapshotsName)
-		must(t, os.RemoveAll(snapshots)) // as if no snapshot had been written
-		must(t, os.Mkdir(snapshots, 0o700))
+		dir := filepath.Join(c.path("n1"), snapshots.DirName)
+		must(t, os.RemoveAll(dir)) // as if no snapshot had been written
+		must(t, os.Mkdir(dir, 0o700))
 		_, second := recovered(t, c.path("n1"))
 		if first == second {
 			t.Error("one id twice")

@@ -125,15 +125,6 @@ func (p *preparedState) load(limit memory.Limit) error {
 	return p.file.Adopt(changes)
 }
 
-// takePrepared returns the prepared state of the snapshot with that header, nil if there is none.
-func (m *machine) takePrepared(h format.FrameHeader) *preparedState {
-	next := m.prepared.Load()
-	if next == nil || next.header != h || !m.prepared.CompareAndSwap(next, nil) {
-		return nil
-	}
-	return next
-}
-
 // replaceState makes a prepared state DB and its replica the current ones; see setReplica. Readers of
 // the file wait until both are in place.
 func (m *machine) replaceState(next *preparedState, index, term uint64, onSet func(revision uint64)) error {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/rollcall/rollcall/raftstore/damage"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 )
 
@@ -35,7 +36,7 @@ func (d *Dir) Seats() ([]string, error) {
 	fields := strings.Fields(string(b))
 	ids := fields[:max(len(fields)-1, 0)] // without the checksum
 	if !bytes.Equal(b, encodeSeats(ids)) {
-		return nil, &DamageError{Path: path, Problem: "damaged", Remedy: "delete this file"}
+		return nil, &damage.Error{Path: path, Problem: "damaged", Remedy: "delete this file"}
 	}
 	return ids, nil
 }

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/rollcall/rollcall/raftstore/damage"
 )
 
 func TestSeatsAreStoredAndDamageIsFound(t *testing.T) {
@@ -19,8 +21,8 @@ func TestSeatsAreStoredAndDamageIsFound(t *testing.T) {
 
 	for _, text := range []string{"", "n1/a n2/b 00000000\n"} {
 		must(t, os.WriteFile(filepath.Join(d.path, seatsName), []byte(text), 0o600))
-		if _, err := d.Seats(); !errors.As(err, new(*DamageError)) {
-			t.Errorf("%q: got %v, want a DamageError", text, err)
+		if _, err := d.Seats(); !errors.As(err, new(*damage.Error)) {
+			t.Errorf("%q: got %v, want a damage.Error", text, err)
 		}
 	}
 }

@@ -80,7 +80,7 @@ func TestSlowOwnSnapshotKeepsTheInstalledOne(t *testing.T) {
 						}
 					}
 				}
-				f.keeper.files = pausedSnapshots{f.keeper.files, f.Applied(), pauseAt("copying"), pauseAt("closed")}
+				f.snapshots.Files = pausedSnapshots{f.snapshots.Files, f.Applied(), pauseAt("copying"), pauseAt("closed")}
 				taken := make(chan error)
 				go func() { taken <- f.Snapshot() }()
 				synctest.Wait()

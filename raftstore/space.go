@@ -5,12 +5,12 @@ import (
 	"io/fs"
 	"math"
 	"os"
-	"path"
 	"sync/atomic"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/lib/steady"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 )
 
 const (
@@ -191,18 +191,13 @@ func (s *Store) measureFiles() (log, copies uint64) {
 // sizeOfCopies returns the size of the snapshot in a data directory, and the size of all snapshots
 // and spools together, finished or not. Files that cannot be measured count as another program's.
 func sizeOfCopies(dir string) (snapshot, all uint64) {
+	snapshot, all = snapshots.Sizes(dir)
+
 	files := os.DirFS(dir)
-	for _, pattern := range []string{snapshotsName + "/*/state.bin", durable.SpoolPattern} {
-		names, _ := fs.Glob(files, pattern) // fails only for a malformed pattern
-		for _, name := range names {
-			info, err := fs.Stat(files, name)
-			if err != nil {
-				continue
-			}
+	spools, _ := fs.Glob(files, durable.SpoolPattern) // fails only for a malformed pattern
+	for _, name := range spools {
+		if info, err := fs.Stat(files, name); err == nil {
 			all += uint64(info.Size())
-			if _, _, finished := parseSnapshotName(path.Base(path.Dir(name))); finished {
-				snapshot = max(snapshot, uint64(info.Size()))
-			}
 		}
 	}
 	return snapshot, all

@@ -10,7 +10,7 @@
 // The package promises three things. An entry whose [Proposal] succeeded is on the
 // disks of a majority. A directory in which a file is missing, empty, truncated,
 // damaged or from another node is refused, with the name of the file and a remedy
-// ([DamageError]). A disk that hangs or fails is reported, and a failed write is never
+// ([damage.Error]). A disk that hangs or fails is reported, and a failed write is never
 // retried.
 //
 // The package does not interpret commands and decides nothing about leases: package
@@ -34,10 +34,12 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/raftstore/damage"
 	"github.com/rollcall/rollcall/raftstore/internal/election"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 	"github.com/rollcall/rollcall/raftstore/internal/replication"
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 	"github.com/rollcall/rollcall/registry"
@@ -57,8 +59,8 @@ type Store struct {
 	self      raft.ServerID
 	timing    election.Timing
 	elector   *election.Elector
-	snapshots checkedSnapshots
-	keeper    *snapshotKeeper
+	snapshots *snapshots.Store
+	receiver  *snapshots.Receiver
 	log       *raftlog.Store
 	stateDB   *statedb.DB
 	disk      *watchdog.Watchdog
@@ -76,7 +78,6 @@ type Store struct {
 	diskFullSince atomic.Pointer[time.Time] // when the disk became nearly full; nil while it has room
 	stuck         atomic.Pointer[error]     // see Stuck
 	paused        atomic.Bool               // see Paused
-	arriving      atomic.Int32              // snapshots that are being received or installed
 	reloading     sync.Mutex                // see reloadConfig
 	transfers     raftfix.Transfers
 	refusedLeader atomic.Pointer[refusedLeader]
@@ -158,22 +159,15 @@ func (s *Store) start() error {
 	if err := s.metrics.register(s.cfg.Registerer); err != nil {
 		return err
 	}
-	if err := s.cfg.Dir.removeOldSnapshots(); err != nil {
-		s.cfg.Logger.Warn("cannot remove an old snapshot; check the permissions of the data directory", "error", err)
-	}
-	files, err := openSnapshots(s.cfg.Dir.path, Logger(s.cfg.Logger))
-	if err != nil {
+	if err := s.openSnapshots(); err != nil {
 		return fmt.Errorf("open snapshots: %w", err)
 	}
-	receiver := newSnapshotReceiver(s, s.cfg.Transport)
-	s.machine.onInstalled = receiver.supersedeLog
-	s.keeper = newSnapshotKeeper(s, files)
-	s.snapshots = checkedSnapshots{s.keeper, s.keeper.dir, receiver}
 	if err := s.loadReplica(); err != nil {
 		return err
 	}
 	s.replay()
-	fsm := raftfix.OrderedFSM{BatchingFSM: s.machine, InstallLock: receiver.installLock, Stopping: s.raftStopping, CheckNewest: s.keeper.checkNewest}
+	fsm := raftfix.OrderedFSM{BatchingFSM: s.machine, InstallLock: s.receiver.InstallLock(), Stopping: s.raftStopping, CheckNewest: s.snapshots.CheckNewest}
+	var err error
 	s.raft, err = raft.NewRaft(s.cfg.raftConfig(), fsm, s.log, s.stableStore(), s.snapshots, s.raftTransport())
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
@@ -190,10 +184,41 @@ func (s *Store) start() error {
 		}
 		s.gate.Heartbeat(ctx, rpc)
 	})
-	detector := &stuckDetector{store: s, receiver: receiver}
-	for _, task := range []func(context.Context){s.disk.Watch, s.flushPeriodically, s.snapshotWhenLogGrows, s.wakeIndexWaiters, s.watchDiskSpace, s.reclaimSpace, s.unmapPeriodically, s.abandonStalledRestores, receiver.run, s.keeper.run, detector.run, s.elector.Run} {
+	detector := &stuckDetector{store: s}
+	for _, task := range []func(context.Context){s.disk.Watch, s.flushPeriodically, s.snapshotWhenLogGrows, s.wakeIndexWaiters, s.watchDiskSpace, s.reclaimSpace, s.unmapPeriodically, s.abandonStalledRestores, s.forwardRequests, s.snapshots.Run, detector.run, s.elector.Run} {
 		s.tasks.Go(func() { task(ctx) })
 	}
+	return nil
+}
+
+// openSnapshots creates the store of the snapshots and their receiver.
+func (s *Store) openSnapshots() (err error) {
+	d := s.cfg.Dir
+	if err := snapshots.RemoveOlder(d.path, d.snapshot.ID); err != nil {
+		s.cfg.Logger.Warn("cannot remove an old snapshot; check the permissions of the data directory", "error", err)
+	}
+
+	s.snapshots, err = snapshots.Open(snapshots.Config{
+		DataDir:     d.path,
+		Newest:      d.snapshot,
+		Take:        s.Snapshot,
+		VerifyEvery: s.cfg.idlePeriod(snapshots.VerifyEvery),
+		Logger:      s.cfg.Logger,
+		RaftLogger:  Logger(s.cfg.Logger),
+		Failing:     s.cfg.Failing,
+	})
+	if err != nil {
+		return err
+	}
+
+	s.receiver = snapshots.NewReceiver(s.snapshots, snapshots.ReceiverConfig{
+		Gate:       s.gate,
+		Transport:  s.cfg.Transport,
+		Disk:       s.disk,
+		CheckSpace: s.checkFits,
+		Prepare:    s.machine.prepareSnapshot,
+	})
+	s.machine.onInstalled = s.supersedeLog
 	return nil
 }
 
@@ -214,15 +239,15 @@ func (s *Store) loadReplica() error {
 	if !s.stateDB.Covers(d.snapshot.Index) {
 		return s.loadSnapshot(d.snapshot)
 	}
-	if err := verifySnapshotCopy(d.path, d.snapshot.ID); err != nil {
+	if err := snapshots.VerifyCopy(d.path, d.snapshot.ID); err != nil {
 		return err
 	}
 	r := s.machine.newReplica()
 	if err := d.stateDB.Load(r); err != nil {
-		return nameDamagedFile(d.path, statedb.FileName, err)
+		return damage.InFile(d.path, statedb.FileName, err)
 	}
 	if own, of := d.Identity().ClusterID, r.ClusterID(); of != "" && own != of {
-		return newDamageError(filepath.Join(d.path, nodeName), fmt.Sprintf("older than %s, or from another node: it belongs to cluster %q, not to %q", statedb.FileName, own, of), nil)
+		return damage.New(filepath.Join(d.path, nodeName), fmt.Sprintf("older than %s, or from another node: it belongs to cluster %q, not to %q", statedb.FileName, own, of), nil)
 	}
 	s.machine.setReplica(r, d.snapshot.Index, d.snapshot.Term, nil)
 	return nil
@@ -232,14 +257,14 @@ func (s *Store) loadReplica() error {
 // installation.
 func (s *Store) loadSnapshot(meta raft.SnapshotMeta) error {
 	s.cfg.Logger.Warn("state.db is older than the newest snapshot: installing the snapshot", "snapshot", meta.ID)
-	path := filepath.Join(s.cfg.Dir.path, snapshotsName, meta.ID)
+	path := snapshots.Path(s.cfg.Dir.path, meta.ID)
 	_, source, err := s.snapshots.Open(meta.ID)
 	if err != nil {
-		return newDamageError(path, "damaged", err)
+		return damage.New(path, "damaged", err)
 	}
 	defer source.Close()
 	if err := s.machine.restoreSnapshot(source, meta.Index); err != nil {
-		return newDamageError(path, "damaged", err)
+		return damage.New(path, "damaged", err)
 	}
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
@@ -223,8 +224,8 @@ func TestLogIsCutByBytes(t *testing.T) {
 			t.Fatalf("log is %d to %d", first, last)
 		}
 		must(t, s.Close())
-		list, err := os.ReadDir(filepath.Join(path, snapshotsName))
-		if err != nil || len(list) != retainSnapshots {
+		list, err := os.ReadDir(filepath.Join(path, snapshots.DirName))
+		if err != nil || len(list) != 1 {
 			t.Fatalf("%d snapshots, %v", len(list), err)
 		}
 		must(t, openSingle(t, path).Close())

@@ -35,12 +35,11 @@ func (s *Store) Stuck() error {
 }
 
 // Installing reports whether a snapshot is arriving, or a snapshot or backup is replacing the state.
-func (s *Store) Installing() bool { return s.arriving.Load() > 0 || s.machine.replacing.Load() }
+func (s *Store) Installing() bool { return s.receiver.Busy() || s.machine.replacing.Load() }
 
 // stuckDetector finds out whether Raft is stuck or merely slow.
 type stuckDetector struct {
 	store               *Store
-	receiver            *snapshotReceiver
 	writes, applied     uint64 // at the last check
 	loopIdle, applyIdle int    // checks since the last progress
 }
@@ -71,8 +70,9 @@ func (d *stuckDetector) check(probeTaken bool) error {
 	s := d.store
 	writes, writingState := s.disk.Activity()
 	applied := s.Applied()
+	_, installing := s.snapshots.Installing()
 	// These may block Raft for long, and the watchdog limits their calls to the disk.
-	if !writingState && !s.machine.replacing.Load() && d.receiver.installing() == nil {
+	if !writingState && !s.machine.replacing.Load() && !installing {
 		d.loopIdle++
 		d.applyIdle++
 	}

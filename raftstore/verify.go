@@ -9,68 +9,34 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rollcall/rollcall/raftstore/damage"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/journal"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
 
 // ErrInUse is returned by OpenDir when another process holds the directory.
 var ErrInUse = errors.New("data directory is in use by another process")
 
-// DamageError is returned by OpenDir and Open for a file of the data directory that
-// cannot be trusted. The file is left unchanged.
-type DamageError struct {
-	Path    string // of the file
-	Problem string
-	Remedy  string
-	Err     error // the cause, may be nil
-}
-
-func (e *DamageError) Error() string {
-	if e.Err != nil {
-		return fmt.Sprintf("%s: %s: %v; %s", e.Path, e.Problem, e.Err, e.Remedy)
-	}
-	return fmt.Sprintf("%s: %s; %s", e.Path, e.Problem, e.Remedy)
-}
-
-func (e *DamageError) Unwrap() error { return e.Err }
-
-// remedyRejoin is the remedy that works for every loss of one node's disk.
-const remedyRejoin = "put the file back as it was, or move the whole data directory away and start with an empty one: " +
-	"the node then joins the cluster as a new member and copies the data from the others (a cluster of one needs its backup)"
-
-// newDamageError returns a DamageError with the usual remedy.
-func newDamageError(path, problem string, cause error) error {
-	return &DamageError{Path: path, Problem: problem, Remedy: remedyRejoin, Err: cause}
-}
-
-// nameDamagedFile returns a DamageError with the path of the file, for an error that
-// lacks it.
-func nameDamagedFile(dir, name string, err error) error {
-	if d, ok := errors.AsType[*DamageError](err); ok && d.Path != "" {
-		return err
-	}
-	return newDamageError(filepath.Join(dir, name), "damaged", err)
-}
-
 // openFiles verifies the files of the directory, and then opens them.
 func (d *Dir) openFiles() error {
-	for _, name := range []string{logName, statedb.FileName, snapshotsName} {
-		if err := checkPresent(filepath.Join(d.path, name)); err != nil {
+	for _, name := range []string{logName, statedb.FileName, snapshots.DirName} {
+		if err := damage.CheckPresent(filepath.Join(d.path, name)); err != nil {
 			return err
 		}
 	}
-	if err := removeIncompleteSnapshots(d.path); err != nil {
+	if err := snapshots.RemoveIncomplete(d.path); err != nil {
 		return err
 	}
-	snapshot, err := newestSnapshot(d.path)
+	snapshot, err := snapshots.Newest(d.path)
 	if err != nil {
 		return err
 	}
-	if err := verifySnapshot(d.path, snapshot, d.node.ClusterID, d.node.Recovering); err != nil {
+	if err := snapshots.Verify(d.path, snapshot, d.node.ClusterID, d.node.Recovering); err != nil {
 		return err
 	}
 	d.snapshot = snapshot
@@ -89,21 +55,6 @@ func (d *Dir) openFiles() error {
 	return d.openDBs(logs, state)
 }
 
-// checkPresent refuses a file that is missing or empty. bbolt would take an empty file
-// for a new database.
-func checkPresent(path string) error {
-	info, err := os.Stat(path)
-	switch {
-	case errors.Is(err, os.ErrNotExist):
-		return newDamageError(path, "missing, although other files of the node exist", nil)
-	case err != nil:
-		return err
-	case !info.IsDir() && info.Size() == 0:
-		return newDamageError(path, "the file is empty", nil)
-	}
-	return nil
-}
-
 // verifyDBs verifies both databases at the same time.
 func (d *Dir) verifyDBs(logs *raftlog.Check, state *statedb.Check) error {
 	var inLog, inState error
@@ -112,10 +63,10 @@ func (d *Dir) verifyDBs(logs *raftlog.Check, state *statedb.Check) error {
 	checks.Go(func() { inState = boltfile.Verify(filepath.Join(d.path, statedb.FileName), state.Visit, state.Finish) })
 	checks.Wait()
 	if inLog != nil {
-		return nameDamagedFile(d.path, logName, inLog)
+		return damage.InFile(d.path, logName, inLog)
 	}
 	if inState != nil {
-		return nameDamagedFile(d.path, statedb.FileName, inState)
+		return damage.InFile(d.path, statedb.FileName, inState)
 	}
 	return verifyJournal(d.path, logs)
 }
@@ -125,14 +76,14 @@ func verifyJournal(dir string, logs *raftlog.Check) error {
 	if logs.Head.JournalGeneration() == 0 {
 		return nil
 	}
-	if err := checkPresent(filepath.Join(dir, journalName)); err != nil {
+	if err := damage.CheckPresent(filepath.Join(dir, journalName)); err != nil {
 		return err
 	}
 	switch err := logs.ReadJournal(dir); {
 	case errors.Is(err, journal.ErrNewer):
-		return newDamageError(filepath.Join(dir, logName), "older than "+journalName, nil)
+		return damage.New(filepath.Join(dir, logName), "older than "+journalName, nil)
 	case err != nil:
-		return nameDamagedFile(dir, journalName, err)
+		return damage.InFile(dir, journalName, err)
 	}
 	return nil
 }
@@ -208,16 +159,16 @@ func (d *Dir) checkConsistent(logs *raftlog.Check, state *statedb.Check) error {
 	}
 	switch {
 	case logs.Head.First > s.Index+1 && !d.hadGap:
-		return newDamageError(filepath.Join(dir, snapshotsName), fmt.Sprintf(
+		return damage.New(filepath.Join(dir, snapshots.DirName), fmt.Sprintf(
 			"a snapshot is missing: the log begins at entry %d, the newest snapshot ends at %d", logs.Head.First, s.Index), nil)
 	case state.Head().Index > last && logs.Head.JournalGeneration() != 0:
-		return newDamageError(filepath.Join(dir, logName), fmt.Sprintf(
+		return damage.New(filepath.Join(dir, logName), fmt.Sprintf(
 			"this file or %s is older than %s: the log ends at entry %d, not at %d or later", journalName, statedb.FileName, last, state.Head().Index), nil)
 	case state.Head().Index > last:
-		return newDamageError(filepath.Join(dir, logName), fmt.Sprintf(
+		return damage.New(filepath.Join(dir, logName), fmt.Sprintf(
 			"older than %s: it ends at entry %d, not at %d or later", statedb.FileName, last, state.Head().Index), nil)
 	case logs.CurrentTerm() < s.Term:
-		return newDamageError(filepath.Join(dir, logName), fmt.Sprintf(
+		return damage.New(filepath.Join(dir, logName), fmt.Sprintf(
 			"older than the newest snapshot: its term is %d, not %d or later", logs.CurrentTerm(), s.Term), nil)
 	}
 	return nil
@@ -233,12 +184,5 @@ func hasReinstallGap(dir string, logs *raftlog.Check, state *statedb.Check, s ra
 	if logs.Head.First <= s.Index+1 || state.Head().Index > s.Index || len(s.Configuration.Servers) < 2 {
 		return false
 	}
-	entries, err := os.ReadDir(filepath.Join(dir, snapshotsName))
-	copies := 0
-	for _, e := range entries {
-		if term, index, ok := parseSnapshotName(e.Name()); ok && term == s.Term && index == s.Index {
-			copies++
-		}
-	}
-	return err == nil && copies > 1
+	return snapshots.HasDuplicate(dir, s)
 }

@@ -5,8 +5,10 @@ import (
 	"path/filepath"
 
 	"github.com/rollcall/rollcall/internal/lib/disk"
+	"github.com/rollcall/rollcall/raftstore/damage"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
 
@@ -21,7 +23,7 @@ func verifyState(dir string) error {
 	}
 	state := statedb.NewCheck(f.owner())
 	if err := boltfile.Verify(filepath.Join(dir, statedb.FileName), state.Visit, state.Finish); err != nil {
-		return nameDamagedFile(dir, statedb.FileName, err)
+		return damage.InFile(dir, statedb.FileName, err)
 	}
 	return nil
 }
@@ -48,7 +50,7 @@ func whileStopped(dir string, f func() error) error {
 }
 
 // VerifyLog verifies raft.db and its journal in a data directory, and changes nothing. It returns
-// a *DamageError as OpenDir does, or ErrInUse if a running node prevents a verdict.
+// a *damage.Error as OpenDir does, or ErrInUse if a running node prevents a verdict.
 func VerifyLog(dir string) error { return verifyOffline(dir, verifyLog) }
 
 func verifyLog(dir string) error {
@@ -58,7 +60,36 @@ func verifyLog(dir string) error {
 	}
 	logs := raftlog.NewCheck(f.owner(), 0)
 	if err := boltfile.Verify(filepath.Join(dir, logName), logs.Visit, logs.Finish); err != nil {
-		return nameDamagedFile(dir, logName, err)
+		return damage.InFile(dir, logName, err)
 	}
 	return verifyJournal(dir, logs)
+}
+
+// remedyRunning replaces the remedy for the damaged snapshot of a running node.
+const remedyRunning = "keep the node running, and check its disk: it replaces the snapshot within an hour, or as soon as another node " +
+	"needs it, and would not start with this one"
+
+// VerifySnapshot verifies the newest snapshot in a data directory, and changes nothing. It
+// returns a *damage.Error as OpenDir and Open do. The node may be running.
+func VerifySnapshot(dir string) error {
+	var err error
+	for range 2 { // a running node may remove a snapshot while it is read
+		if err = verifyNewestSnapshot(dir); err == nil {
+			return nil
+		}
+	}
+
+	found, damaged := errors.AsType[*damage.Error](err)
+	if damaged && errors.Is(whileStopped(dir, func() error { return nil }), ErrInUse) {
+		found.Remedy = remedyRunning
+	}
+	return err
+}
+
+func verifyNewestSnapshot(dir string) error {
+	f, err := readNodeFile(dir)
+	if err != nil {
+		return err
+	}
+	return snapshots.VerifyNewest(dir, f.ClusterID, f.Recovering)
 }

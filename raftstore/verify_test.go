@@ -21,9 +21,11 @@ import (
 
 	"github.com/rollcall/rollcall/internal/boltpages"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
+	"github.com/rollcall/rollcall/raftstore/damage"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
@@ -142,7 +144,7 @@ func check(t *testing.T, path, name, harm string, want map[string]string) (refus
 	t.Helper()
 	d, err := OpenDir(path, "n1")
 	if err != nil {
-		if e, ok := errors.AsType[*DamageError](err); !ok || filepath.Base(e.Path) != name {
+		if e, ok := errors.AsType[*damage.Error](err); !ok || filepath.Base(e.Path) != name {
 			t.Errorf("%s, %s: refused with %v", name, harm, err)
 		}
 		return true
@@ -294,10 +296,10 @@ func missingSnapshotIsRefused(t *testing.T) {
 	trail(t, s, 2)
 	must(t, s.Snapshot())
 	must(t, s.Close())
-	must(t, os.RemoveAll(filepath.Join(path, snapshotsName)))
-	must(t, os.Mkdir(filepath.Join(path, snapshotsName), 0o700))
+	must(t, os.RemoveAll(filepath.Join(path, snapshots.DirName)))
+	must(t, os.Mkdir(filepath.Join(path, snapshots.DirName), 0o700))
 	_, err := OpenDir(path, "n1")
-	refused(t, err, snapshotsName)
+	refused(t, err, snapshots.DirName)
 }
 
 // trail sets how many entries a snapshot leaves in the log.
@@ -340,7 +342,7 @@ func brokenSnapshotIsRefused(t *testing.T) {
 		fill(t, s, 3)
 		must(t, s.Snapshot())
 		must(t, s.Close())
-		found, err := filepath.Glob(filepath.Join(path, snapshotsName, "*", file))
+		found, err := filepath.Glob(filepath.Join(path, snapshots.DirName, "*", file))
 		if err != nil || len(found) != 1 {
 			t.Fatalf("found %v, %v", found, err)
 		}
@@ -423,7 +425,7 @@ func withSnapshot(t *testing.T, cluster string) (path, snapshot string) {
 		must(t, s.Snapshot())
 		must(t, s.Close())
 	})
-	found, err := filepath.Glob(filepath.Join(path, snapshotsName, "*"))
+	found, err := filepath.Glob(filepath.Join(path, snapshots.DirName, "*"))
 	if err != nil || len(found) != 1 {
 		t.Fatalf("found %v, %v", found, err)
 	}
@@ -436,7 +438,7 @@ func TestEveryByteAroundASnapshot(t *testing.T) {
 	oneAtATime(t)
 	path, snapshot := withSnapshot(t, "c")
 	cases := 0
-	for name, part := range map[string]int{"meta.json": 1 << 20, metaChecksumName: 1 << 20, "state.bin": 43} {
+	for name, part := range map[string]int{"meta.json": 1 << 20, "meta.crc": 1 << 20, "state.bin": 43} {
 		file := filepath.Join(snapshot, name)
 		sound, err := os.ReadFile(file)
 		must(t, err)
@@ -466,7 +468,7 @@ func TestSnapshotInNeedIsChecked(t *testing.T) {
 		must(t, s.Close())
 		putBack()
 	})
-	found, _ := filepath.Glob(filepath.Join(path, snapshotsName, "*", "state.bin"))
+	found, _ := filepath.Glob(filepath.Join(path, snapshots.DirName, "*", "state.bin"))
 	sound, err := os.ReadFile(found[0])
 	must(t, err)
 	for at := 60; at < len(sound); at += 1 + len(sound)/50 {
@@ -477,7 +479,7 @@ func TestSnapshotInNeedIsChecked(t *testing.T) {
 		must(t, err)
 		_, transport := raft.NewInmemTransport("n1")
 		_, err = Open(Config{Dir: d, Transport: transport, Logger: slog.New(slog.DiscardHandler)})
-		refusedWith(t, fmt.Sprint("byte ", at), snapshotsName, err)
+		refusedWith(t, fmt.Sprint("byte ", at), snapshots.DirName, err)
 		must(t, d.Close())
 	}
 	must(t, os.WriteFile(found[0], sound, 0o600))

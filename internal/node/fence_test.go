@@ -14,7 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
-	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/damage"
 )
 
 // grownCluster began as n1 without --join, and then grew by n2 and n3. n1 has lost its --join again.
@@ -202,7 +202,7 @@ func TestFenceWithDamagedOrMissingRecord(t *testing.T) {
 		c.check(err)
 		for _, damaged := range []string{"", strings.Replace(string(record), "true", "false", 1)} {
 			c.check(os.WriteFile(path, []byte(damaged), 0o600))
-			if err := c.reopenFirst(0); !errors.As(err, new(*raftstore.DamageError)) {
+			if err := c.reopenFirst(0); !errors.As(err, new(*damage.Error)) {
 				t.Errorf("record %q: %v", damaged, err)
 			}
 		}

@@ -34,7 +34,7 @@ registry: internal/tableid registry/wheel registry/internal/*
 registry/watch: registry
 registry/sim internal/tools/replicatest: registry
 internal/boltpages:
-raftstore/internal/journal raftstore/internal/failpoint raftstore/internal/chanlock raftstore/internal/raftlogger:
+raftstore/damage raftstore/internal/journal raftstore/internal/failpoint raftstore/internal/chanlock raftstore/internal/raftlogger:
 raftstore/internal/watchdog raftstore/internal/durable: raftstore/internal/failpoint
 raftstore/internal/format: registry
 raftstore/internal/boltfile raftstore/internal/raftfix: internal/boltpages raftstore/internal/*
@@ -42,7 +42,8 @@ raftstore/internal/replication raftstore/internal/storetest: raftstore/internal/
 raftstore/internal/raftlog: raftstore/internal/*
 raftstore/internal/election: raftstore/internal/*
 raftstore/internal/statedb: registry internal/boltpages raftstore/internal/*
-raftstore: registry raftstore/internal/*
+raftstore/internal/snapshots: raftstore/damage raftstore/internal/*
+raftstore: registry raftstore/damage raftstore/internal/*
 gossip/gossiptest internal/peer/peertest:
 gossip: gossip/gossiptest
 internal/sdk/callback internal/sdk/bootclock internal/sdk/private internal/sdk/defaultlog internal/sdk/holding:
@@ -138,7 +139,7 @@ internal/cli/query internal/cli/mail: internal/webhook internal/incident interna
 internal/cli/incidents internal/cli/status: internal/cli/* clientsdk api/wire internal/catalog internal/incident internal/sdk/* internal/advice
 internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node/recovery internal/secret internal/backup raftstore registry internal/sdk/* internal/advice
 internal/cli/bench: internal/cli/* internal/loadgen internal/sdk/credentials
-internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/catalog internal/membership internal/secret internal/backup internal/settings internal/sdk/* internal/advice
+internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore raftstore/damage internal/catalog internal/membership internal/secret internal/backup internal/settings internal/sdk/* internal/advice
 internal/cli/server: internal/cli/* api clientsdk internal/demo internal/node internal/node/config internal/settings internal/membership internal/secret internal/service internal/sdk/*
 internal/cli/agent: internal/cli/* api/consul api/wire internal/agent internal/agent/failover internal/agent/link internal/catalog internal/service internal/settings
 internal/cli: internal/cli/* clientsdk internal/settings internal/sdk/*

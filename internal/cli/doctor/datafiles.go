@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/damage"
 )
 
 // checkContents verifies the files of a data directory that has all of them.
@@ -21,13 +22,13 @@ func checkContents(dir string) (out []finding) {
 		{"snapshot", raftstore.VerifySnapshot},
 	} {
 		err := part.verify(dir)
-		switch damage, damaged := errors.AsType[*raftstore.DamageError](err); {
+		switch found, damaged := errors.AsType[*damage.Error](err); {
 		case err == nil, errors.Is(err, raftstore.ErrInUse):
 		case damaged && !errors.Is(err, os.ErrPermission):
-			out = append(out, finding{verdictFail, "data", strings.TrimSuffix(damage.Error(), "; "+damage.Remedy), damage.Remedy})
+			out = append(out, finding{verdictFail, "data", strings.TrimSuffix(found.Error(), "; "+found.Remedy), found.Remedy})
 		default:
-			found := fmt.Sprintf("the %s in %s cannot be verified: %v", part.name, dir, err)
-			return append(out, finding{verdictWarn, "data", found, "run rollcall doctor as the user that runs the node"})
+			problem := fmt.Sprintf("the %s in %s cannot be verified: %v", part.name, dir, err)
+			return append(out, finding{verdictWarn, "data", problem, "run rollcall doctor as the user that runs the node"})
 		}
 	}
 	if len(out) == 0 {

@@ -14,6 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/raftstore/damage"
+	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
 
@@ -44,6 +46,15 @@ var snapshotDamages = map[string]func(t *testing.T, path string){
 	},
 }
 
+func newestSnapshotID(t *testing.T, s *Store) string {
+	t.Helper()
+	list, err := s.snapshots.List()
+	if err != nil || len(list) == 0 {
+		t.Fatalf("got the snapshots %v and %v, want at least one", list, err)
+	}
+	return list[0].ID
+}
+
 // awaitCatchUp adds an empty node to a cluster, and waits until it has the leader's state.
 func (c *cluster) awaitCatchUp(name string) {
 	c.t.Helper()
@@ -56,7 +67,7 @@ func (c *cluster) awaitCatchUp(name string) {
 }
 
 func TestDamagedSnapshotIsRefusedAtTheStart(t *testing.T) {
-	for name, damage := range snapshotDamages {
+	for name, harm := range snapshotDamages {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				path := t.TempDir()
@@ -65,7 +76,7 @@ func TestDamagedSnapshotIsRefusedAtTheStart(t *testing.T) {
 				state := newestState(t, s)
 				must(t, s.Close())
 				must(t, VerifySnapshot(path))
-				damage(t, state)
+				harm(t, state)
 
 				found := VerifySnapshot(path)
 				d, err := OpenDir(path, "n1")
@@ -77,8 +88,8 @@ func TestDamagedSnapshotIsRefusedAtTheStart(t *testing.T) {
 					}
 				}
 				for _, err := range []error{found, err} {
-					if d, ok := errors.AsType[*DamageError](err); !ok || !strings.HasPrefix(d.Path, filepath.Dir(state)) {
-						t.Errorf("got %v, want a DamageError of the snapshot", err)
+					if d, ok := errors.AsType[*damage.Error](err); !ok || !strings.HasPrefix(d.Path, filepath.Dir(state)) {
+						t.Errorf("got %v, want a damage.Error of the snapshot", err)
 					}
 				}
 			})
@@ -87,7 +98,7 @@ func TestDamagedSnapshotIsRefusedAtTheStart(t *testing.T) {
 }
 
 func TestDamagedSnapshotIsReplacedForAFollower(t *testing.T) {
-	run := func(name string, damage func(*testing.T, string)) {
+	run := func(name string, harm func(*testing.T, string)) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, "n1")
@@ -98,7 +109,7 @@ func TestDamagedSnapshotIsReplacedForAFollower(t *testing.T) {
 				fill(t, l, 3)
 				state := newestState(t, l)
 				time.Sleep(time.Millisecond) // a snapshot's name contains its time, and the replacement needs a new name
-				damage(t, state)
+				harm(t, state)
 				c.awaitCatchUp("n2")
 				time.Sleep(time.Second)
 				if _, err := os.Stat(filepath.Dir(state)); err == nil {
@@ -109,8 +120,8 @@ func TestDamagedSnapshotIsReplacedForAFollower(t *testing.T) {
 			})
 		})
 	}
-	for name, damage := range snapshotDamages {
-		run(name, damage)
+	for name, harm := range snapshotDamages {
+		run(name, harm)
 	}
 	run("moved away", func(t *testing.T, path string) {
 		must(t, os.Rename(filepath.Dir(path), filepath.Join(t.TempDir(), "away")))
@@ -126,10 +137,10 @@ func TestDamagedSnapshotIsReplacedAlthoughNobodyNeedsIt(t *testing.T) {
 		s := openSingle(t, path)
 		fill(t, s, 3)
 		replaceText(t, newestState(t, s), "web-2", "wEb-2")
-		if d, ok := errors.AsType[*DamageError](VerifySnapshot(path)); !ok || d.Remedy != remedyRunning {
+		if d, ok := errors.AsType[*damage.Error](VerifySnapshot(path)); !ok || d.Remedy != remedyRunning {
 			t.Errorf("VerifySnapshot = %v", d)
 		}
-		time.Sleep(verifySnapshotEvery + time.Second)
+		time.Sleep(snapshots.VerifyEvery + time.Second)
 		must(t, VerifySnapshot(path))
 	})
 }
@@ -143,7 +154,7 @@ func TestSnapshotOfADamagedStateIsReportedAndNotSent(t *testing.T) {
 		time.Sleep(time.Second)
 		replaceText(t, filepath.Join(path, statedb.FileName), "web-2", "wEb-2")
 		must(t, s.Snapshot())
-		_, source, err := s.snapshots.Open(s.keeper.current().id) // as Raft does to send it
+		_, source, err := s.snapshots.Open(newestSnapshotID(t, s)) // as Raft does to send it
 		must(t, err)
 		must(t, source.Close())
 		time.Sleep(10 * time.Second)
@@ -157,23 +168,6 @@ func TestSnapshotOfADamagedStateIsReportedAndNotSent(t *testing.T) {
 		time.Sleep(time.Minute)
 		if list := tasks.List(); len(list) > 0 {
 			t.Errorf("failing tasks after the repair: %+v", list)
-		}
-	})
-}
-
-func TestFollowerReportsSnapshotsThatItCannotInstall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		tasks := new(failing.Tasks)
-		s := openSingle(t, t.TempDir(), func(c *Config) { c.Failing = tasks })
-		request := &raft.InstallSnapshotRequest{
-			SnapshotVersion: raft.SnapshotVersionMax, LastLogIndex: 99, Size: 100, Configuration: raft.EncodeConfiguration(raft.Configuration{}),
-		}
-		for range 2 {
-			time.Sleep(receiveTask.Grace)
-			s.snapshots.receiver.receiveSnapshot(t.Context(), request, strings.NewReader("cut off"))
-		}
-		if list := tasks.List(); len(list) != 1 || list[0].Name != receiveTask.Name {
-			t.Errorf("failing tasks: %+v", list)
 		}
 	})
 }
