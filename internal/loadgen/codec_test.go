@@ -40,7 +40,7 @@ func TestHeartbeatFramesDecode(t *testing.T) {
 	}
 }
 
-func TestAnswerFramesDecode(t *testing.T) {
+func TestResponseFramesDecode(t *testing.T) {
 	for text, want := range map[string]frameHead{
 		`{"op":"ok","rid":70000,"id":"crid","duplicate":false}`:                {Op: "ok", RID: 70000},
 		`{"op":"ok","rid":7,"id":"x","duplicate":true}`:                        {Op: "ok", RID: 7, Duplicate: true},

@@ -29,7 +29,7 @@ type lease struct {
 
 // mayHaveEnded says that the lease may have ended by now, because no acknowledged
 // renewal was sent within its TTL. Either the driver was late or the cluster did not
-// answer.
+// response.
 func (l *lease) mayHaveEnded(ttl time.Duration, now time.Time) bool {
 	return l.renewed != 0 && now.UnixMilli()-l.renewed > ttl.Milliseconds()
 }
@@ -64,7 +64,9 @@ func (l *lease) noteGrant(decode func([]byte) (wire.Grant, error), response []by
 	if g.Epoch == 0 {
 		return 0, fmt.Errorf("%w: no epoch in %.200q", errBadGrant, response)
 	}
-	l.epoch, l.seq, l.renewed = g.Epoch, 0, sent.UnixMilli()
+	l.epoch = g.Epoch
+	l.seq = 0
+	l.renewed = sent.UnixMilli()
 	return g.Revision, nil
 }
 

@@ -86,7 +86,10 @@ func compareFigure(name string, was, is *Range) Compared {
 
 // Same says that a figure had the same value in all runs of both sides.
 func (c *Compared) Same() bool {
-	return c.Old != nil && c.New != nil && *c.Old == *c.New && c.Old.Least == c.Old.Most
+	if c.Old == nil || c.New == nil {
+		return false
+	}
+	return *c.Old == *c.New && c.Old.Least == c.Old.Most
 }
 
 // Limits for a file of results.

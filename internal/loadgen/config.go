@@ -4,7 +4,7 @@
 // took.
 //
 // Without a rate it is a closed loop: a connection sends its next request when it has
-// the answer to the previous one, so a slow cluster gets fewer requests and no queue.
+// the response to the previous one, so a slow cluster gets fewer requests and no queue.
 // With a rate it is an open loop, in which latencies count from the time at which each
 // request was due. The schedules, counts and latencies of both are in package driver.
 //
@@ -140,7 +140,10 @@ func checkEndpoints(endpoints []string) error {
 		if err != nil {
 			return fmt.Errorf("endpoint %q: %w", e, err)
 		}
-		if (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || (u.Path != "" && u.Path != "/") {
+
+		isHTTP := u.Scheme == "http" || u.Scheme == "https"
+		hasPath := u.Path != "" && u.Path != "/"
+		if !isHTTP || u.Host == "" || hasPath {
 			return fmt.Errorf("endpoint %q: want http://host:port or https://host:port", e)
 		}
 	}

@@ -40,7 +40,7 @@ type conn struct {
 	nc          net.Conn // nil while not connected
 	host        string   // host:port of nc
 	unwatchCtx  func() bool
-	in          driver.AnswerReader
+	in          driver.ResponseReader
 	deadlineSet time.Time // when extendDeadline last moved the deadline
 
 	out, path, body []byte // the request and its parts; reused
@@ -76,7 +76,7 @@ func (c *conn) call(method string, path []byte, mediaType string, body []byte) (
 	if err := c.send(method, path, mediaType, body); err != nil {
 		return nil, err
 	}
-	status, response, reusable, err := c.in.ReadAnswer()
+	status, response, reusable, err := c.in.ReadResponse()
 	if err != nil {
 		c.switchHost()
 		return nil, fmt.Errorf("response of %s: %w", c.host, err)
@@ -232,7 +232,9 @@ func (c *conn) dial() error {
 		return err
 	}
 
-	c.nc, c.deadlineSet, c.in.In = nc, time.Time{}, bufio.NewReaderSize(nc, c.buffer)
+	c.nc = nc
+	c.deadlineSet = time.Time{}
+	c.in.In = bufio.NewReaderSize(nc, c.buffer)
 	c.unwatchCtx = context.AfterFunc(c.ctx, func() { nc.SetDeadline(time.Now().Add(c.gracePeriod)) })
 	return nil
 }
@@ -307,7 +309,7 @@ func (c *client) fail(err error, n int) {
 	c.backOff()
 }
 
-// Error codes for failures without an answer from a node. The API has no codes for
+// Error codes for failures without a response from a node. The API has no codes for
 // these.
 const (
 	codeTimeout    = "timeout"
@@ -316,7 +318,7 @@ const (
 	codeMalformed  = "malformed_answer"
 )
 
-// parseProblem reads an error answer. If the body is no problem of the API, the code is
+// parseProblem reads an error response. If the body is no problem of the API, the code is
 // made of the status.
 func parseProblem(status int, body []byte) *wire.Problem {
 	p := new(wire.Problem)
@@ -357,5 +359,9 @@ func isFinal(err error) bool {
 // isLeaseEnded says that a renewal was refused with this code because the lease has
 // ended.
 func isLeaseEnded(code wire.Code) bool {
-	return code == wire.CodeLeaseEnded || code == wire.CodeLeaseNotFound || code == wire.CodeNotFound || code == wire.CodeSuperseded
+	switch code {
+	case wire.CodeLeaseEnded, wire.CodeLeaseNotFound, wire.CodeNotFound, wire.CodeSuperseded:
+		return true
+	}
+	return false
 }

@@ -30,9 +30,9 @@ type FailoverConfig struct {
 	Leases     int    // full leases that are held meanwhile
 	Prefix     string // of all ids
 
-	TTL      time.Duration // of each lease
-	Steady   time.Duration // how long to write before each kill
-	Patience time.Duration // how long to wait for a commit, and for a restarted node to be ready
+	TTL         time.Duration // of each lease
+	Steady      time.Duration // how long to write before each kill
+	WaitTimeout time.Duration // how long to wait for a commit, and for a restarted node to be ready
 
 	// Watch is called from time to time with the progress of the run, always by one
 	// goroutine. It may be nil.
@@ -61,7 +61,7 @@ type FailoverResult struct {
 	TTLMS       int64            `json:"ttl_ms"`
 	ServerArgs  []string         `json:"server_args,omitempty"`
 	Unverified  int64            `json:"unverified"`  // missing leases that had not been renewed within their TTL before the check
-	ErrorCodes  map[string]int64 `json:"error_codes"` // of writes that were refused or got no answer
+	ErrorCodes  map[string]int64 `json:"error_codes"` // of writes that were refused or got no response
 	Interrupted bool             `json:"interrupted"`
 }
 
@@ -86,7 +86,7 @@ type Spread struct {
 // FailoverDefaults returns the configuration that a zero FailoverConfig stands for.
 func FailoverDefaults() FailoverConfig {
 	return FailoverConfig{
-		Rounds: 5, Leases: 1_000, Prefix: targetDefaults.Prefix, TTL: 10 * time.Second, Steady: 2 * time.Second, Patience: time.Minute,
+		Rounds: 5, Leases: 1_000, Prefix: targetDefaults.Prefix, TTL: 10 * time.Second, Steady: 2 * time.Second, WaitTimeout: time.Minute,
 	}
 }
 
@@ -136,7 +136,7 @@ const (
 	pollEvery = 10 * time.Millisecond // time between two polls
 
 	failoverGranters = 2 // connections that each register one lease over and over
-	failoverRenewers = 4 // connections that each renew one lease, as fast as the cluster answers
+	failoverRenewers = 4 // connections that each renew one lease, as fast as the cluster responds
 )
 
 // process is a node that a run starts and kills. Suspend and Kill return when it has stopped running.
@@ -170,7 +170,7 @@ func RunFailover(ctx context.Context, cfg FailoverConfig) (result *FailoverResul
 		checkCount("leases", cfg.Leases, 1_000_000),
 		checkTTL(cfg.TTL),
 		checkPositive("steady", cfg.Steady),
-		checkPositive("patience", cfg.Patience),
+		checkPositive("patience", cfg.WaitTimeout),
 	); err != nil {
 		return nil, err
 	}
@@ -236,17 +236,17 @@ func (r *failoverRun) startNodes(ctx context.Context) error {
 	}
 	for i := range n {
 		if !r.waitUntilReady(ctx, i) {
-			return fmt.Errorf("%d of %d nodes are ready after %v\n%s", i, n, r.cfg.Patience, r.cluster.Logs())
+			return fmt.Errorf("%d of %d nodes are ready after %v\n%s", i, n, r.cfg.WaitTimeout, r.cluster.Logs())
 		}
 		ready.Add(1)
 	}
 	return nil
 }
 
-// pollUntil repeats a probe until it succeeds. It returns false if the patience or
+// pollUntil repeats a probe until it succeeds. It returns false if the wait timeout or
 // ctx ends first.
 func (r *failoverRun) pollUntil(ctx context.Context, probe func() error) bool {
-	return backoff.Poll(ctx, pollEvery, r.cfg.Patience, func() bool { return probe() == nil })
+	return backoff.Poll(ctx, pollEvery, r.cfg.WaitTimeout, func() bool { return probe() == nil })
 }
 
 func (r *failoverRun) waitUntilReady(ctx context.Context, i int) bool {
@@ -293,7 +293,7 @@ func (r *failoverRun) killAndRestart(ctx context.Context, i int, o *outage, one 
 		return err
 	}
 	o.noteKill(killed, time.Now())
-	if !waitFor(ctx, o.back, r.cfg.Patience) {
+	if !waitFor(ctx, o.back, r.cfg.WaitTimeout) {
 		return r.timeoutError("nothing could be written")
 	}
 	one.FirstCommit = inMS(o.firstCommit())
@@ -313,5 +313,5 @@ func (r *failoverRun) killAndRestart(ctx context.Context, i int, o *outage, one 
 
 // timeoutError says what did not happen in time.
 func (r *failoverRun) timeoutError(what string) error {
-	return fmt.Errorf("round %d: %s for %v\n%s", r.done.Load()+1, what, r.cfg.Patience, r.cluster.Logs())
+	return fmt.Errorf("round %d: %s for %v\n%s", r.done.Load()+1, what, r.cfg.WaitTimeout, r.cluster.Logs())
 }

@@ -123,9 +123,9 @@ func (f *fakeNodes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(200)
 		_, _ = w.Write([]byte("ok"))
 	case !elected:
-		answer(w, 503, wire.NewProblem(wire.CodeNoLeader, ""))
+		respond(w, 503, wire.NewProblem(wire.CodeNoLeader, ""))
 	case r.URL.Path == wire.PathCluster:
-		answer(w, 200, wire.Cluster{Leader: f.names()[leader]})
+		respond(w, 200, wire.Cluster{Leader: f.names()[leader]})
 	default:
 		f.registry.ServeHTTP(w, r)
 	}
@@ -133,7 +133,7 @@ func (f *fakeNodes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func failoverConfig() FailoverConfig {
 	return withDefaults(FailoverConfig{
-		Binary: "unused", Rounds: 2, Leases: 20, TTL: 2 * time.Second, Steady: 50 * time.Millisecond, Patience: 5 * time.Second,
+		Binary: "unused", Rounds: 2, Leases: 20, TTL: 2 * time.Second, Steady: 50 * time.Millisecond, WaitTimeout: 5 * time.Second,
 	}, FailoverDefaults())
 }
 
@@ -202,7 +202,7 @@ func TestFailoverReportsLostGrants(t *testing.T) {
 func TestFailoverFailsIfNodesDoNotStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := failoverConfig()
-		cfg.Patience = 100 * time.Millisecond
+		cfg.WaitTimeout = 100 * time.Millisecond
 		nodes := newFakeNodes(t, newFakeRegistry())
 		nodes.neverUp = true
 		if _, err := runOnFakes(t.Context(), t, cfg, nodes); err == nil || !strings.Contains(err.Error(), "0 of 3 nodes are ready") || !strings.Contains(err.Error(), "what the nodes say") {
@@ -243,7 +243,7 @@ func TestFailoverConfigIsChecked(t *testing.T) {
 		"leases -1":    func(c *FailoverConfig) { c.Leases = -1 },
 		"ttl 1ms":      func(c *FailoverConfig) { c.TTL = time.Millisecond },
 		"steady -1s":   func(c *FailoverConfig) { c.Steady = -time.Second },
-		"patience -1s": func(c *FailoverConfig) { c.Patience = -time.Second },
+		"patience -1s": func(c *FailoverConfig) { c.WaitTimeout = -time.Second },
 		"prefix":       func(c *FailoverConfig) { c.Prefix = "/" },
 	} {
 		cfg := failoverConfig()
@@ -278,7 +278,7 @@ func TestFailoverLeavesNothingBehind(t *testing.T) {
 		t.Skip("needs a shell")
 	}
 	cfg, temp := failoverConfig(), t.TempDir()
-	cfg.Binary, cfg.ServerArgs, cfg.Patience = filepath.Join(t.TempDir(), "node"), []string{"--more"}, 250*time.Millisecond
+	cfg.Binary, cfg.ServerArgs, cfg.WaitTimeout = filepath.Join(t.TempDir(), "node"), []string{"--more"}, 250*time.Millisecond
 	if err := os.WriteFile(cfg.Binary, []byte("#!/bin/sh\necho \"$@\"\nexec sleep 60\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -288,7 +288,7 @@ func TestFailoverLeavesNothingBehind(t *testing.T) {
 		if err != nil && strings.Contains(err.Error(), "--log-level warn --more") {
 			break
 		}
-		if cfg.Patience *= 2; err == nil || cfg.Patience > time.Minute {
+		if cfg.WaitTimeout *= 2; err == nil || cfg.WaitTimeout > time.Minute {
 			t.Fatalf("got %v", err)
 		}
 	}
@@ -308,9 +308,9 @@ func TestLeasesThatWereNotRenewedInTimeAreUnverified(t *testing.T) {
 		{id: "is there", epoch: 1, seq: 2, renewed: 1},
 		{id: "ended", epoch: 2, renewed: 99_500},
 		{id: "late", epoch: 3, renewed: 98_000},
-		{id: "anew", epoch: 4, renewed: 98_000},
+		{id: "again", epoch: 4, renewed: 98_000},
 	}
-	there := map[string]lease{"is there": {epoch: 1, seq: 2}, "anew": {epoch: 5}}
+	there := map[string]lease{"is there": {epoch: 1, seq: 2}, "again": {epoch: 5}}
 	if got := cohort.compareLeases(there, now); got != (losses{ended: 1, unverified: 2}) || len(cohort.leases) != 1 {
 		t.Errorf("got %+v, %v", got, cohort.leases)
 	}

@@ -77,7 +77,9 @@ func (f *failoverWriters) checkAcknowledged(ctx context.Context, leases *cohort,
 	if err != nil {
 		return err
 	}
-	one.RenewalsLost, one.LeasesEnded, one.Unverified = found.renewals, found.ended, found.unverified
+	one.RenewalsLost = found.renewals
+	one.LeasesEnded = found.ended
+	one.Unverified = found.unverified
 	c := newConn(ctx, leases.Target, 0)
 	defer c.close()
 	for _, granted := range f.granted {
@@ -119,16 +121,17 @@ func (o *outage) noteKill(killed, dead time.Time) {
 }
 
 // noteWrite records an acknowledged write.
-func (o *outage) noteWrite(writer int, sent, answered time.Time) {
+func (o *outage) noteWrite(writer int, sent, responded time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.dead.IsZero() || sent.Before(o.dead) || len(o.wrote) == o.writers {
 		return
 	}
-	if o.first.IsZero() || answered.Before(o.first) {
-		o.first = answered
+	if o.first.IsZero() || responded.Before(o.first) {
+		o.first = responded
 	}
-	if o.wrote[writer] = true; len(o.wrote) == o.writers {
+	o.wrote[writer] = true
+	if len(o.wrote) == o.writers {
 		close(o.back)
 	}
 }

@@ -29,12 +29,12 @@ type fakeRegistry struct {
 	asked    map[string]int // requests by path
 	watched  bool           // there has been a watch
 	mail     *fakeMailboxes
-	figures  func(n int) string // returns the nth answer of /metrics
+	figures  func(n int) string // returns the nth response of /metrics
 
 	refuse func(r *http.Request) *wire.Problem
-	judge  func(l *fakeLease, age time.Duration) string // decides about a silent lease: "" lets it live; otherwise "expired" or "held"
+	decide func(l *fakeLease, age time.Duration) string // decides about a silent lease: "" lets it live; otherwise "expired" or "held"
 	page   func(n int, p *wire.AlivePage)               // changes the nth list
-	show   func(l *wire.Lease)                          // changes the answer about one lease
+	show   func(l *wire.Lease)                          // changes the response about one lease
 }
 
 type fakeLease struct {
@@ -45,7 +45,7 @@ type fakeLease struct {
 func newFakeRegistry() *fakeRegistry {
 	return &fakeRegistry{
 		byID: make(map[string]*fakeLease), byEpoch: make(map[uint64]*fakeLease), asked: make(map[string]int),
-		mail: newFakePost(), judge: expireAfterTTL, page: func(int, *wire.AlivePage) {}, show: func(*wire.Lease) {},
+		mail: newFakePost(), decide: expireAfterTTL, page: func(int, *wire.AlivePage) {}, show: func(*wire.Lease) {},
 		figures: func(int) string { return "process_start_time_seconds 1\ngo_goroutines 100\n" },
 	}
 }
@@ -81,10 +81,10 @@ func (f *fakeRegistry) serveLocked(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.asked[r.URL.Path]++
-	f.judgeLeases()
+	f.decideLeases()
 	if f.refuse != nil {
 		if p := f.refuse(r); p != nil {
-			answer(w, p.Status, p)
+			respond(w, p.Status, p)
 			return
 		}
 	}
@@ -102,19 +102,19 @@ func (f *fakeRegistry) serveLocked(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodGet && f.byID[id] != nil:
 		l := f.byID[id].Lease
 		f.show(&l)
-		answer(w, 200, l)
+		respond(w, 200, l)
 	case r.Method == http.MethodDelete && f.byID[id] != nil:
 		f.endLease(f.byID[id], "left")
-		answer(w, 200, f.byID[id].Certificate)
+		respond(w, 200, f.byID[id].Certificate)
 	default:
-		answer(w, 404, wire.NewProblem(wire.CodeLeaseNotFound, ""))
+		respond(w, 404, wire.NewProblem(wire.CodeLeaseNotFound, ""))
 	}
 }
 
 func (f *fakeRegistry) serveGrant(w http.ResponseWriter, r *http.Request, id string) {
 	var reg wire.Registration
 	if err := json.NewDecoder(r.Body).Decode(&reg); err != nil {
-		answer(w, 400, wire.NewProblem(wire.CodeInvalidRequest, err.Error()))
+		respond(w, 400, wire.NewProblem(wire.CodeInvalidRequest, err.Error()))
 		return
 	}
 	f.revision++
@@ -126,7 +126,7 @@ func (f *fakeRegistry) serveGrant(w http.ResponseWriter, r *http.Request, id str
 	}
 	f.byID[id], f.byEpoch[l.Epoch] = l, l
 	f.addEvent("registered", l)
-	answer(w, 201, wire.Grant{Epoch: l.Epoch, Revision: f.revision})
+	respond(w, 201, wire.Grant{Epoch: l.Epoch, Revision: f.revision})
 }
 
 // renew handles one heartbeat. The empty code means success.
@@ -145,10 +145,10 @@ func (f *fakeRegistry) serveHeartbeat(w http.ResponseWriter, r *http.Request) {
 	var b wire.Heartbeat
 	_ = json.NewDecoder(r.Body).Decode(&b)
 	if code := f.renew(b.Epoch, b.Seq); code != "" {
-		answer(w, 410, wire.NewProblem(code, ""))
+		respond(w, 410, wire.NewProblem(code, ""))
 		return
 	}
-	answer(w, 200, wire.Renewed{Epoch: b.Epoch, Seq: b.Seq})
+	respond(w, 200, wire.Renewed{Epoch: b.Epoch, Seq: b.Seq})
 }
 
 func (f *fakeRegistry) serveBatch(w http.ResponseWriter, r *http.Request) {
@@ -162,10 +162,10 @@ func (f *fakeRegistry) serveBatch(w http.ResponseWriter, r *http.Request) {
 		}
 		result.Accepted++
 	}
-	answer(w, 200, result)
+	respond(w, 200, result)
 }
 
-// serveList answers with a page of leases. The ETag is the revision.
+// serveList responds with a page of leases. The ETag is the revision.
 func (f *fakeRegistry) serveList(w http.ResponseWriter, r *http.Request) {
 	tag := fmt.Sprintf(`W/"%d"`, f.revision)
 	if r.Header.Get("If-None-Match") == tag {
@@ -191,16 +191,16 @@ func (f *fakeRegistry) serveList(w http.ResponseWriter, r *http.Request) {
 	p.Count = len(p.Alive)
 	f.page(f.asked[wire.PathAlive], &p)
 	w.Header().Set("ETag", tag)
-	answer(w, 200, p)
+	respond(w, 200, p)
 }
 
-// judgeLeases judges all leases. f.mu is held.
-func (f *fakeRegistry) judgeLeases() {
+// decideLeases decides about all leases. f.mu is held.
+func (f *fakeRegistry) decideLeases() {
 	for _, l := range f.byID {
 		if l.Certificate != nil {
 			continue
 		}
-		switch verdict := f.judge(l, time.Since(l.renewed)); {
+		switch verdict := f.decide(l, time.Since(l.renewed)); {
 		case verdict == "expired":
 			f.endLease(l, verdict)
 		case verdict != "" && l.State != verdict:
@@ -228,7 +228,7 @@ func (f *fakeRegistry) addEvent(kind string, l *fakeLease) {
 	})
 }
 
-// serveWatch sends the events after a revision, or from now on. It also judges the leases at
+// serveWatch sends the events after a revision, or from now on. It also decides about the leases at
 // intervals.
 func (f *fakeRegistry) serveWatch(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
@@ -251,7 +251,7 @@ func (f *fakeRegistry) serveWatch(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		f.mu.Lock()
-		f.judgeLeases()
+		f.decideLeases()
 		fresh := slices.Clone(f.events[at:])
 		at = len(f.events)
 		f.mu.Unlock()

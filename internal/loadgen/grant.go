@@ -35,7 +35,7 @@ type GrantResult struct {
 type Granted struct {
 	Seconds    float64 `json:"seconds"` // how long the run granted
 	Grants     int64   `json:"grants"`  // acknowledged registrations
-	Errors     int64   `json:"errors"`  // registrations that were refused or got no answer, and were tried again
+	Errors     int64   `json:"errors"`  // registrations that were refused or got no response, and were tried again
 	GrantsPerS float64 `json:"grants_per_s"`
 	Latency    Latency `json:"latency_ms"` // of acknowledged registrations
 
@@ -69,7 +69,9 @@ func RunGrant(ctx context.Context, cfg Config) (*GrantResult, error) {
 	}
 	r := &GrantResult{Mode: ModeGrant, Leases: cfg.Leases, Full: cfg.Full, Endpoints: cfg.Endpoints, Codec: CodecJSON, TTLMS: cfg.TTL.Milliseconds()}
 	if cfg.Mode == ModeSession {
-		r.Mode, r.Codec, r.Pipeline = ModeGrantSession, cfg.Codec, cfg.Pipeline
+		r.Mode = ModeGrantSession
+		r.Codec = cfg.Codec
+		r.Pipeline = cfg.Pipeline
 	}
 	cfg.limitWorkers()
 	r.Workers = cfg.Workers

@@ -94,7 +94,7 @@ func TestGrantsBySchedule(t *testing.T) {
 func TestGrantsAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, way := range ways {
-			cluster := &fakeSessions{fakeCluster: newFakeCluster(), limit: 30} // each session breaks after 30 answers
+			cluster := &fakeSessions{fakeCluster: newFakeCluster(), limit: 30} // each session breaks after 30 responses
 			n := 0
 			busy := func() *wire.Problem {
 				if n++; n%10 == 0 {

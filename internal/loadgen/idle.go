@@ -99,7 +99,9 @@ func (c *IdleConfig) run(ctx context.Context, r *IdleResult) error {
 	end = c.reportPhase(Progress{Phase: PhaseHold, Of: c.Hold}, counts)
 	backoff.Sleep(ctx, c.Hold)
 	end()
-	r.Seconds, r.Held, r.Broken = time.Since(started).Seconds(), held.Load(), broken.Load()
+	r.Seconds = time.Since(started).Seconds()
+	r.Held = held.Load()
+	r.Broken = broken.Load()
 	after, err := c.readMemory(ctx)
 	if err != nil {
 		return err
@@ -149,7 +151,7 @@ func (c *IdleConfig) newHolder(idle *conn, held, broken *atomic.Int64) holder {
 	}
 }
 
-// holdSession answers the pings of a session and ignores all other frames.
+// holdSession responds to the pings of a session and ignores all other frames.
 func (c *conn) holdSession(opened func()) error {
 	socket, err := c.openSession(wire.SessionJSON, idleBuffer)
 	if err != nil {

@@ -117,7 +117,7 @@ func TestIdleRunFailsWithoutSessionsOrMetrics(t *testing.T) {
 				(&fakeIdle{}).ServeHTTP(w, r)
 				return
 			}
-			answer(w, 400, wire.NewProblem(wire.CodeInvalidRequest, "no subprotocol"))
+			respond(w, 400, wire.NewProblem(wire.CodeInvalidRequest, "no subprotocol"))
 		})
 		if _, err := RunIdle(t.Context(), idleConfig(IdleSession, serve(t, noSessions))); err == nil || !strings.Contains(err.Error(), "no subprotocol") {
 			t.Errorf("refused: %v", err)

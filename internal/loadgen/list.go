@@ -22,7 +22,7 @@ const PhaseList = "list"
 type ListConfig struct {
 	Target
 	Leases      int           // full leases, of a service that only this run uses
-	Workers     int           // connections; each sends its next request when it has the answer to the previous one
+	Workers     int           // connections; each sends its next request when it has the response to the previous one
 	Duration    time.Duration // how long to list
 	Consistency string        // local, leader or linearizable
 	Fields      string        // fields of a lease to ask for, separated by commas; empty: all
@@ -37,13 +37,13 @@ type ListResult struct {
 	Mode    string  `json:"mode"`
 	Seconds float64 `json:"seconds"` // how long the run listed
 	Lists   int64   `json:"lists"`   // complete lists
-	Errors  int64   `json:"errors"`  // requests that were refused or got no answer
-	Wrong   int64   `json:"wrong"`   // answers that did not hold exactly the leases of the run
+	Errors  int64   `json:"errors"`  // requests that were refused or got no response
+	Wrong   int64   `json:"wrong"`   // responses that did not hold exactly the leases of the run
 
 	ListsPerS     float64 `json:"lists_per_s"`
-	MBPerS        float64 `json:"mb_per_s"`        // of answers' bodies; 1 MB is 10^6 bytes
+	MBPerS        float64 `json:"mb_per_s"`        // of responses' bodies; 1 MB is 10^6 bytes
 	BytesPerList  float64 `json:"bytes_per_list"`  // of lists with a body
-	NotModified   int64   `json:"not_modified"`    // lists that were answered by 304
+	NotModified   int64   `json:"not_modified"`    // lists that got a 304
 	LeasesPerList int     `json:"leases_per_list"` // at most one page
 	Latency       Latency `json:"latency_ms"`
 
@@ -166,9 +166,13 @@ func (c *ListConfig) measureLists(ctx context.Context, leases *cohort, r *ListRe
 	}
 	r.Lists, r.ListsPerS, r.Latency = sum(lists).figures(took)
 	r.Renewals, _, r.RenewLatency = sum(beats).figures(took)
-	r.Seconds, r.MBPerS, r.BytesPerList = took.Seconds(), driver.PerSecond(size, took)/1e6, float64(size)/float64(max(whole, 1))
+	r.Seconds = took.Seconds()
+	r.MBPerS = driver.PerSecond(size, took) / 1e6
+	r.BytesPerList = float64(size) / float64(max(whole, 1))
 	all := sum(lists, beats)
-	r.Errors, r.ErrorCodes, r.LeasesLost = all.Failed.Load(), all.Errors, all.lost
+	r.Errors = all.Failed.Load()
+	r.ErrorCodes = all.Errors
+	r.LeasesLost = all.lost
 	r.Usage = meter.stop(r.Lists)
 }
 
@@ -182,7 +186,7 @@ type lister struct {
 
 	wrong       int64
 	bytes       int64
-	whole       int64 // answers with a body
+	whole       int64 // responses with a body
 	notModified int64
 }
 
@@ -237,7 +241,10 @@ func (l *lister) checkList(body []byte) bool {
 	rest, ok := bytes.CutPrefix(body, []byte(`{"revision":`))
 	rest = bytes.TrimLeft(rest[:min(len(rest), 100)], "0123456789")
 	rest, counted := bytes.CutPrefix(rest, l.count)
-	return ok && counted && len(rest) > 0 && rest[0] == ',' && bytes.HasSuffix(bytes.TrimRight(body, "\n"), []byte("}"))
+	if !ok || !counted {
+		return false
+	}
+	return len(rest) > 0 && rest[0] == ',' && bytes.HasSuffix(bytes.TrimRight(body, "\n"), []byte("}"))
 }
 
 // isWholeList decodes a list. It returns true if the list has that many leases, sorted

@@ -22,12 +22,12 @@ const (
 // MailConfig says how many messages to send and to read.
 type MailConfig struct {
 	Target
-	Senders   int           // connections that send; each sends its next message when it has the answer to the previous one
-	Mailboxes int           // mailboxes that get the messages in turn, each with one reader
-	Messages  int           // messages in all. One mailbox holds at most 10,000
-	Body      int           // size of a message's body in bytes
-	Page      int           // messages that a reader reads and acknowledges at once
-	Patience  time.Duration // how long to retry a message, and how long a reader waits for a missing one
+	Senders     int           // connections that send; each sends its next message when it has the response to the previous one
+	Mailboxes   int           // mailboxes that get the messages in turn, each with one reader
+	Messages    int           // messages in all. One mailbox holds at most 10,000
+	Body        int           // size of a message's body in bytes
+	Page        int           // messages that a reader reads and acknowledges at once
+	WaitTimeout time.Duration // how long to retry a message, and how long a reader waits for a missing one
 
 	// Together reads while sending, so that the delivery latency is that of live mail.
 	// Otherwise all messages are sent before the first is read.
@@ -43,7 +43,7 @@ type MailResult struct {
 	Sent      int64   `json:"sent"` // acknowledged messages
 	SentPerS  float64 `json:"sent_per_s"`
 	SendMS    Latency `json:"send_ms"`   // until a message was acknowledged
-	Unsettled int64   `json:"unsettled"` // messages that were refused, or got no answer within the patience
+	Unsettled int64   `json:"unsettled"` // messages that were refused, or got no response within the wait timeout
 
 	Delivered     int64   `json:"delivered"` // messages that were read for the first time
 	DeliveredPerS float64 `json:"delivered_per_s"`
@@ -52,7 +52,7 @@ type MailResult struct {
 	AckMS         Latency `json:"ack_ms"`      // of the acknowledgement of a page
 	DeliveryMS    Latency `json:"delivery_ms"` // from the sending of a message until it was read
 
-	Errors     int64            `json:"errors"` // requests that were refused or got no answer
+	Errors     int64            `json:"errors"` // requests that were refused or got no response
 	ErrorCodes map[string]int64 `json:"error_codes"`
 	Findings
 
@@ -69,7 +69,7 @@ type MailResult struct {
 // MailDefaults returns the configuration that a zero MailConfig stands for.
 func MailDefaults() MailConfig {
 	return MailConfig{
-		Target: targetDefaults, Senders: 16, Mailboxes: 64, Messages: 10_000, Body: 256, Page: wire.DefaultLimit, Patience: 10 * time.Second,
+		Target: targetDefaults, Senders: 16, Mailboxes: 64, Messages: 10_000, Body: 256, Page: wire.DefaultLimit, WaitTimeout: 10 * time.Second,
 	}
 }
 
@@ -106,7 +106,7 @@ func RunMail(ctx context.Context, cfg MailConfig) (*MailResult, error) {
 		checkCount("messages", cfg.Messages, 1_000_000),
 		check(cfg.Body >= 2 && cfg.Body <= wire.MaxMessage, "body %d: want 2 to %d bytes", cfg.Body, wire.MaxMessage),
 		check(cfg.Page >= 1 && cfg.Page <= wire.MaxLimit, "page %d: want 1 to %d", cfg.Page, wire.MaxLimit),
-		checkPositive("patience", cfg.Patience),
+		checkPositive("patience", cfg.WaitTimeout),
 	); err != nil {
 		return nil, err
 	}
@@ -164,7 +164,9 @@ func (m *mailRun) run(ctx context.Context) *MailResult {
 	}
 	r.DeliveryMS = driver.LatencyOf(deliveries)
 	all := sum(sends, pages)
-	r.Errors, r.ErrorCodes, r.Usage = all.Failed.Load(), all.Errors, meter.stop(r.Sent)
+	r.Errors = all.Failed.Load()
+	r.ErrorCodes = all.Errors
+	r.Usage = meter.stop(r.Sent)
 	return r
 }
 
@@ -177,7 +179,7 @@ func (m *mailRun) sendMessages(c *client) {
 	}
 }
 
-// sendMessage sends one message until it is acknowledged or the patience ends. It may
+// sendMessage sends one message until it is acknowledged or the wait timeout ends. It may
 // repeat the message, because the same id takes effect only once. A final refusal ends the
 // whole run.
 func (m *mailRun) sendMessage(c *client, box *mailbox) {
@@ -192,10 +194,11 @@ func (m *mailRun) sendMessage(c *client, box *mailbox) {
 			c.succeed(1, tried)
 			return
 		}
-		if c.countFailure(err, 1); isFinal(err) {
+		c.countFailure(err, 1)
+		if isFinal(err) {
 			m.stop(err)
 		}
-		if c.ctx.Err() != nil || time.Since(start) > m.Patience {
+		if c.ctx.Err() != nil || time.Since(start) > m.WaitTimeout {
 			m.unsettled.Add(1)
 			return
 		}
@@ -217,7 +220,7 @@ type mailReader struct {
 }
 
 // readUntilDone reads until every acknowledged message has arrived, until nothing more
-// has come for the patience of the run, or until the run is stopped.
+// has come for the wait timeout of the run, or until the run is stopped.
 func (r *mailReader) readUntilDone() {
 	defer r.close()
 	for last := time.Now(); r.ctx.Err() == nil; {
@@ -236,7 +239,7 @@ func (r *mailReader) readUntilDone() {
 		case r.box.findings().Lost == 0 && r.unread == 0:
 			return
 		}
-		if settled && time.Since(last) > r.run.Patience {
+		if settled && time.Since(last) > r.run.WaitTimeout {
 			return
 		}
 	}

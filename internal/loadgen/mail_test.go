@@ -46,7 +46,7 @@ func (f *fakeMailboxes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.asked++
 	if f.refuse != nil {
 		if p := f.refuse(f.asked, r); p != nil {
-			answer(w, p.Status, p)
+			respond(w, p.Status, p)
 			return
 		}
 	}
@@ -78,11 +78,11 @@ func (f *fakeMailboxes) wait(r *http.Request, box string) {
 func (f *fakeMailboxes) keep(w http.ResponseWriter, r *http.Request, box string) {
 	var m wire.NewMessage
 	if json.NewDecoder(r.Body).Decode(&m) != nil || m.TTLMS != messageTTL.Milliseconds() {
-		answer(w, 400, wire.NewProblem(wire.CodeInvalidRequest, "body"))
+		respond(w, 400, wire.NewProblem(wire.CodeInvalidRequest, "body"))
 		return
 	}
 	if offset, ok := f.offsets[box][m.ID]; ok {
-		answer(w, 200, wire.Sent{ID: m.ID, Offset: offset, Duplicate: true})
+		respond(w, 200, wire.Sent{ID: m.ID, Offset: offset, Duplicate: true})
 		return
 	}
 	if f.offsets[box] == nil {
@@ -91,7 +91,7 @@ func (f *fakeMailboxes) keep(w http.ResponseWriter, r *http.Request, box string)
 	offset := uint64(len(f.boxes[box]) + 1)
 	f.offsets[box][m.ID] = offset
 	f.boxes[box] = append(f.boxes[box], wire.Message{ID: m.ID, Offset: offset, Body: m.Body})
-	answer(w, 201, wire.Sent{ID: m.ID, Offset: offset})
+	respond(w, 201, wire.Sent{ID: m.ID, Offset: offset})
 }
 
 func (f *fakeMailboxes) read(w http.ResponseWriter, r *http.Request, box string) {
@@ -110,19 +110,19 @@ func (f *fakeMailboxes) read(w http.ResponseWriter, r *http.Request, box string)
 	if f.harm != nil {
 		f.harm(&page)
 	}
-	answer(w, 200, page)
+	respond(w, 200, page)
 }
 
 func (f *fakeMailboxes) ack(w http.ResponseWriter, r *http.Request, box string) {
 	var a wire.Ack
 	_ = json.NewDecoder(r.Body).Decode(&a)
 	if a.UpTo == 0 || a.UpTo > uint64(len(f.boxes[box])) {
-		answer(w, 400, wire.NewProblem(wire.CodeInvalidRequest, "up_to"))
+		respond(w, 400, wire.NewProblem(wire.CodeInvalidRequest, "up_to"))
 		return
 	}
 	done := max(a.UpTo, f.acked[box]) - f.acked[box]
 	f.acked[box] += done
-	answer(w, 200, wire.Acked{Acked: int(done)})
+	respond(w, 200, wire.Acked{Acked: int(done)})
 }
 
 func mailConfig(endpoints ...string) MailConfig {
@@ -174,7 +174,7 @@ func TestRepeatedMessagesArriveOnce(t *testing.T) {
 			lose := r.Method == http.MethodPost && strings.HasSuffix(r.URL.Path, "/messages") && post.asked%5 == 0
 			post.mu.Unlock()
 			post.ServeHTTP(w, r)
-			if lose { // the answer is lost, not the message
+			if lose { // the response is lost, not the message
 				panic(http.ErrAbortHandler)
 			}
 		})
@@ -242,7 +242,7 @@ func TestFaultsOfMailAreReported(t *testing.T) {
 				post := newFakePost()
 				test.harm(post)
 				cfg := mailConfig(serve(t, post))
-				cfg.Mailboxes, cfg.Patience = 1, time.Second // the reader waits for the lost message as long as that
+				cfg.Mailboxes, cfg.WaitTimeout = 1, time.Second // the reader waits for the lost message as long as that
 				got, err := RunMail(t.Context(), cfg)
 				if err != nil || got.Findings != test.want || got.Failed() == nil {
 					t.Errorf("result %+v, %v", got, err)
@@ -264,7 +264,7 @@ func TestFinalRefusalEndsMail(t *testing.T) {
 	})
 }
 
-func TestMessagesAreGivenUpAfterThePatience(t *testing.T) {
+func TestMessagesAreGivenUpAfterTheTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		post := newFakePost()
 		post.refuse = func(_ int, r *http.Request) *wire.Problem {
@@ -274,7 +274,7 @@ func TestMessagesAreGivenUpAfterThePatience(t *testing.T) {
 			return nil
 		}
 		cfg := mailConfig(serve(t, post))
-		cfg.Messages, cfg.Patience = 5, 20*time.Millisecond
+		cfg.Messages, cfg.WaitTimeout = 5, 20*time.Millisecond
 		got, err := RunMail(t.Context(), cfg)
 		if err != nil || got.Unsettled != 5 || got.Sent != 0 || got.ErrorCodes["mailbox_full"] < 5 || got.Failed() == nil {
 			t.Errorf("result %+v, %v", got, err)
@@ -309,7 +309,7 @@ func TestMailConfigIsChecked(t *testing.T) {
 		"messages 1000001": func(c *MailConfig) { c.Messages = 1_000_001 },
 		"body 65537":       func(c *MailConfig) { c.Body = 65_537 },
 		"page 1001":        func(c *MailConfig) { c.Page = 1001 },
-		"patience -1s":     func(c *MailConfig) { c.Patience = -time.Second },
+		"patience -1s":     func(c *MailConfig) { c.WaitTimeout = -time.Second },
 	} {
 		cfg := mailConfig("http://x")
 		change(&cfg)

@@ -17,7 +17,7 @@ import (
 
 var errRestarted = errors.New("the node was restarted meanwhile")
 
-// Usage says how much processor time and memory the nodes and the driver used in a part
+// Usage says how much CPU time and memory the nodes and the driver used in a part
 // of a run. A node whose metrics could not be read has an error instead.
 type Usage struct {
 	Nodes  []NodeUsage `json:"nodes"`     // in the order of the endpoints
@@ -50,7 +50,7 @@ type meter struct {
 	ctx     context.Context // does not end with the run, so that a run that is stopped is measured, too
 	target  *Target
 	nodes   []sample
-	driver  time.Duration // processor time at the start; -1 if the system does not report it
+	driver  time.Duration // CPU time at the start; -1 if the system does not report it
 	started time.Time
 }
 
@@ -95,7 +95,8 @@ func usageBetween(endpoint string, before, after sample, requests int64) NodeUsa
 	}
 	u.Resident, u.ResidentGrew = after.value(metricResident), increaseOf(before, after, metricResident)
 	u.Heap, u.Goroutines = after.value(metricHeap), after.value(metricGoroutines)
-	if u.RaftEntries = increaseOf(before, after, metricApplied); u.RaftEntries != nil {
+	u.RaftEntries = increaseOf(before, after, metricApplied)
+	if u.RaftEntries != nil {
 		u.RaftEntriesPerS = new(*u.RaftEntries / seconds)
 	}
 	return u
@@ -126,7 +127,7 @@ func (u *Used) setCPU(cpu, span float64, requests int64) {
 
 // sumUsed adds up the figures that every node reports.
 func sumUsed(nodes []NodeUsage, requests int64) (all Used) {
-	cpu, span, resident, grew := 0.0, 0.0, 0.0, 0.0
+	var cpu, span, resident, grew float64
 	for _, n := range nodes {
 		if n.CPUPercent == nil || n.Resident == nil || n.ResidentGrew == nil {
 			return Used{}
@@ -185,7 +186,8 @@ func (t *Target) readMetrics(ctx context.Context) []sample {
 		c := newConn(ctx, &brief, i)
 		defer c.close()
 		text, err := c.call("GET", []byte(wire.PathMetrics), "", nil)
-		if out[i].at = time.Now(); err == nil {
+		out[i].at = time.Now()
+		if err == nil {
 			out[i].values, err = parseMetrics(text)
 		}
 		if err != nil {

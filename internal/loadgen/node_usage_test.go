@@ -62,7 +62,7 @@ func TestMissingMetricsAreErrors(t *testing.T) {
 		restarted, only := someMetrics(), map[string][2]float64{metricCPU: {1, 2}}
 		restarted[metricStart] = [2]float64{100, 200}
 		target := *newTarget(
-			serve(t, http.NotFoundHandler()), serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { answer(w, 200, 1) })),
+			serve(t, http.NotFoundHandler()), serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { respond(w, 200, 1) })),
 			serve(t, &fakeMetrics{values: restarted}), serve(t, &fakeMetrics{values: only}), newFakeHost(t).url(),
 		)
 		got := startMeter(t.Context(), &target).stop(0)

@@ -46,7 +46,8 @@ func (t *Target) reportPhase(p Progress, counts func() (done, failed int64)) (en
 // noteInterrupt records whether a run was interrupted. It returns the error of the run,
 // or nil after an interrupt.
 func noteInterrupt(ctx context.Context, interrupted *bool, err error) error {
-	if *interrupted = ctx.Err() != nil; *interrupted {
+	*interrupted = ctx.Err() != nil
+	if *interrupted {
 		return nil
 	}
 	return err

@@ -258,8 +258,12 @@ func (c *crowd) churn(ctx context.Context, rate float64, duration time.Duration,
 		backoff.Poll(ctx, presencePoll, 3*c.Timeout, func() bool { return c.ledger.audit().Missed == 0 })
 	}
 
-	r.Seconds, r.Changes, r.Hearing, r.RoomEvents = time.Since(start).Seconds(), changes.Load(), c.ledger.audit(), c.roomEvents.Load()
-	if c.ledger.reset(); !allBack || ctx.Err() != nil {
+	r.Seconds = time.Since(start).Seconds()
+	r.Changes = changes.Load()
+	r.Hearing = c.ledger.audit()
+	r.RoomEvents = c.roomEvents.Load()
+	c.ledger.reset()
+	if !allBack || ctx.Err() != nil {
 		r.Missed = 0 // they may be on their way
 	}
 	mu.Lock()
@@ -268,12 +272,14 @@ func (c *crowd) churn(ctx context.Context, rate float64, duration time.Duration,
 	r.absent = away.Load()
 	c.takeFailures(&r)
 	events := r.FollowerEvents + r.RoomEvents
-	if r.Usage = meter.stop(events); quietCPU != nil && r.All.CPUPercent != nil && events > 0 {
+	r.Usage = meter.stop(events)
+	if quietCPU != nil && r.All.CPUPercent != nil && events > 0 {
 		r.CPUPerEvent = new(1e6 * (r.All.cpuSeconds - *quietCPU/100*r.All.span) / float64(events))
 	}
 	within := float64(c.Within) / float64(time.Millisecond)
-	r.Holds = ctx.Err() == nil && r.violations() == nil && r.Broken+r.Skipped+r.absent == 0 &&
-		r.Latency.P99 <= within && r.Arrival.P99 <= arrivalFactor*within
+	flawless := r.violations() == nil && r.Broken+r.Skipped+r.absent == 0
+	inTime := r.Latency.P99 <= within && r.Arrival.P99 <= arrivalFactor*within
+	r.Holds = ctx.Err() == nil && flawless && inTime
 	return r
 }
 
@@ -287,7 +293,9 @@ func (c *crowd) forgetRetries() {
 
 // takeFailures moves the counts of failures into r.
 func (c *crowd) takeFailures(r *Churn) {
-	r.FalseExpiries, r.LateExpiries, r.Broken = c.falseExpiries.Swap(0), c.lateExpiries.Swap(0), c.broken.Swap(0)
+	r.FalseExpiries = c.falseExpiries.Swap(0)
+	r.LateExpiries = c.lateExpiries.Swap(0)
+	r.Broken = c.broken.Swap(0)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r.ErrorCodes, c.codes = c.codes, map[string]int64{}

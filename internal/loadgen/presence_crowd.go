@@ -213,7 +213,8 @@ func (c *crowd) awaitOffline(admin *conn, people []*person) bool {
 
 // countBroken counts a session that ended, or could not be opened, against the person's will.
 func (c *crowd) countBroken(err error) {
-	if c.broken.Add(1); !errors.Is(err, errLeaseLost) {
+	c.broken.Add(1)
+	if !errors.Is(err, errLeaseLost) {
 		c.countError(err)
 	}
 }

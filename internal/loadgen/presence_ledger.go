@@ -127,7 +127,8 @@ func (l *ledger) hear(f *following, owner int, online bool, revision uint64, at 
 		l.counts.Duplicates++
 		return
 	}
-	if f.last = revision; revision <= l.floor {
+	f.last = revision
+	if revision <= l.floor {
 		return
 	}
 	if l.graph.follows(f.person, owner) {

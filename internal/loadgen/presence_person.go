@@ -109,7 +109,11 @@ func (p *person) visit() error {
 		ridDevice, device, p.crowd.TTL.Milliseconds()))
 	now := time.Now()
 	p.mu.Lock()
-	p.mask, p.device, p.seq, p.sent, p.watching = s.key, device, 0, now, false
+	p.mask = s.key
+	p.device = device
+	p.seq = 0
+	p.sent = now
+	p.watching = false
 	p.mu.Unlock()
 	if p.returning {
 		p.returning = false
@@ -212,7 +216,10 @@ func (p *person) handleResponse(rid uint64, response []byte) {
 func (p *person) join(epoch uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.out, p.epoch, p.renewed, p.pending = p.conn.nc, epoch, p.sent, 1+p.crowd.Rooms
+	p.out = p.conn.nc
+	p.epoch = epoch
+	p.renewed = p.sent
+	p.pending = 1 + p.crowd.Rooms
 	if p.crowd.stay.Err() != nil {
 		p.leaveLocked()
 	}
@@ -237,7 +244,9 @@ func (p *person) advance() {
 func (p *person) watch(ready func(), failed func(error)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.ready, p.failed, p.watchful = ready, failed, true
+	p.ready = ready
+	p.failed = failed
+	p.watchful = true
 	p.continueLocked()
 }
 

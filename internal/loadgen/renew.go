@@ -123,7 +123,7 @@ type Result struct {
 type Renewed struct {
 	Seconds      float64 `json:"seconds"`  // how long the run renewed
 	Renewals     int64   `json:"renewals"` // acknowledged renewals, without duplicates
-	Errors       int64   `json:"errors"`   // renewals that were refused or got no answer
+	Errors       int64   `json:"errors"`   // renewals that were refused or got no response
 	RenewalsPerS float64 `json:"renewals_per_s"`
 	Latency      Latency `json:"latency_ms"` // of acknowledged requests
 
@@ -167,7 +167,11 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 	r.Grants, r.GrantsPerS, r.GrantLatency = grants.figures(time.Since(started))
 	r.GrantErrors = grants.Failed.Load()
 	var runs []Renewed
-	for err == nil && ctx.Err() == nil && len(runs) < cfg.Runs && len(c.leases) > 0 {
+	for err == nil && len(runs) < cfg.Runs {
+		if ctx.Err() != nil || len(c.leases) == 0 {
+			break
+		}
+
 		if one := cfg.measureRenewals(ctx, c); ctx.Err() == nil || len(runs) == 0 { // an unfinished run would distort the medians
 			runs = append(runs, one)
 			r.Renewed, r.Runs = summarize(runs)

@@ -108,11 +108,11 @@ func TestKeepersRenewAllInBatches(t *testing.T) {
 		}
 		batches, beats := 0, 0
 		for _, k := range keepers {
-			k.renewInBatches(k.leases, func(batch []lease, _ map[uint64]wire.Code, sent, answered time.Time) {
+			k.renewInBatches(k.leases, func(batch []lease, _ map[uint64]wire.Code, sent, responded time.Time) {
 				batches++
 				beats += len(batch)
-				if answered.Before(sent) {
-					t.Error("answered before it was sent")
+				if responded.Before(sent) {
+					t.Error("the response came before the request")
 				}
 			})
 			k.conn.close()
@@ -128,7 +128,7 @@ func TestKeepersRenewAllInBatches(t *testing.T) {
 	})
 }
 
-func TestKeepersRetryABatchUntilItIsAnswered(t *testing.T) {
+func TestKeepersRetryABatchUntilItGetsAResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		registry := newFakeRegistry()
 		cohort := newGrantedCohort(t, registry, 4)

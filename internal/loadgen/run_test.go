@@ -53,7 +53,7 @@ func (f *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.hosts[r.Host]++
 	if f.refuse != nil {
 		if p := f.refuse(r); p != nil {
-			answer(w, p.Status, p)
+			respond(w, p.Status, p)
 			return
 		}
 	}
@@ -61,12 +61,12 @@ func (f *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == "PUT":
 		f.epochs++
 		f.seqs[f.epochs] = 0
-		answer(w, 201, wire.Grant{Epoch: f.epochs})
+		respond(w, 201, wire.Grant{Epoch: f.epochs})
 	case r.Method == "DELETE":
 		var epoch uint64
 		_ = json.Unmarshal([]byte(r.URL.Query().Get("epoch")), &epoch)
 		delete(f.seqs, epoch)
-		answer(w, 200, wire.Certificate{})
+		respond(w, 200, wire.Certificate{})
 	case r.URL.Path == wire.PathHeartbeats:
 		f.batch(w, r)
 	default:
@@ -77,16 +77,16 @@ func (f *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (f *fakeCluster) beat(w http.ResponseWriter, r *http.Request) {
 	var b wire.Heartbeat
 	if err := json.NewDecoder(r.Body).Decode(&b); err != nil {
-		answer(w, 400, wire.Problem{Code: wire.CodeInvalidRequest})
+		respond(w, 400, wire.Problem{Code: wire.CodeInvalidRequest})
 		return
 	}
 	seq, ok := f.seqs[b.Epoch]
 	if !ok {
-		answer(w, 410, wire.Problem{Code: wire.CodeLeaseEnded})
+		respond(w, 410, wire.Problem{Code: wire.CodeLeaseEnded})
 		return
 	}
 	f.renew(b.Epoch, b.Seq)
-	answer(w, 200, wire.Renewed{Epoch: b.Epoch, Seq: b.Seq, Duplicate: seq == b.Seq})
+	respond(w, 200, wire.Renewed{Epoch: b.Epoch, Seq: b.Seq, Duplicate: seq == b.Seq})
 }
 
 func (f *fakeCluster) renew(epoch, seq uint64) {
@@ -121,10 +121,10 @@ func (f *fakeCluster) batch(w http.ResponseWriter, r *http.Request) {
 		f.renew(b[0], b[1])
 		result.Accepted++
 	}
-	answer(w, 200, result)
+	respond(w, 200, result)
 }
 
-func answer(w http.ResponseWriter, status int, v any) {
+func respond(w http.ResponseWriter, status int, v any) {
 	w.Header().Set("Content-Type", wire.TypeJSON)
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(v)
@@ -276,7 +276,7 @@ func TestDeadEndpointIsLeftForALivingOne(t *testing.T) {
 	})
 }
 
-func TestRunGivesUpWithoutAnyAnswer(t *testing.T) {
+func TestRunGivesUpWithoutAnyResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dead := newFakeHost(t).url()
 		leaderless := newFakeCluster()

@@ -17,7 +17,7 @@ import (
 const maxPipeline = 1024
 
 // sessionBuffer is the size of a session's read buffer in bytes. It holds a hundred
-// answers.
+// responses.
 const sessionBuffer = 16 << 10
 
 // session grants or renews a worker's leases over one WebSocket, with several requests in
@@ -204,7 +204,9 @@ func (s *session) handleRefusal(l *lease, p *wire.Problem) {
 func (s *session) disconnect(err error) {
 	lost := max(s.inFlight, 1)
 	clear(s.from)
-	s.socket, s.inFlight, s.free = nil, 0, time.Time{}
+	s.socket = nil
+	s.inFlight = 0
+	s.free = time.Time{}
 	s.switchHost()
 	s.tally.FailedRequests += int64(lost - 1) // each lost frame was a request
 	s.fail(err, lost)

@@ -54,11 +54,11 @@ func memberOrder(text string, members map[string]any) []string {
 }
 
 // fakeSessions serves sessions of a fake cluster. It collects some frames and then
-// answers them in reverse order.
+// responds to them in reverse order.
 type fakeSessions struct {
 	*fakeCluster
 	hold  int
-	limit int64 // close a session after so many answers; 0: never
+	limit int64 // close a session after so many responses; 0: never
 	count atomic.Int64
 
 	deny   func(*sentRegistration) *wire.Problem // may be nil
@@ -121,52 +121,52 @@ func (f *fakeSessions) gather(asked <-chan []byte) (held [][]byte) {
 
 func (f *fakeSessions) beatFrame(format sessionFormat, frame []byte) []byte {
 	var b sentBeat
-	answer := map[string]any{"op": "error", "code": wire.CodeInvalidRequest}
+	response := map[string]any{"op": "error", "code": wire.CodeInvalidRequest}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.before != nil {
 		f.before()
 	}
-	if f.register(format, frame, answer) {
-		out, _ := format.marshal(answer)
+	if f.register(format, frame, response) {
+		out, _ := format.marshal(response)
 		return out
 	}
 	if format.unmarshal(frame, &b) == nil && b.Op == "heartbeat" && strings.HasPrefix(b.ID, "bench-") {
-		answer["rid"] = b.RID
+		response["rid"] = b.RID
 		seq, ok := f.seqs[b.Epoch]
 		switch {
 		case !ok:
-			answer["code"] = wire.CodeLeaseEnded
+			response["code"] = wire.CodeLeaseEnded
 		case f.count.Add(1)%50 == 0: // sometimes the cluster is overloaded
-			answer["code"] = wire.CodeOverloaded
+			response["code"] = wire.CodeOverloaded
 		default:
 			f.renew(b.Epoch, b.Seq)
-			answer = map[string]any{"op": "ok", "rid": b.RID, "id": b.ID, "duplicate": seq == b.Seq}
+			response = map[string]any{"op": "ok", "rid": b.RID, "id": b.ID, "duplicate": seq == b.Seq}
 		}
 	}
-	out, _ := format.marshal(answer)
+	out, _ := format.marshal(response)
 	return out
 }
 
-// register grants the lease that a frame registers, and sets the answer. It does
+// register grants the lease that a frame registers, and sets the response. It does
 // nothing for other frames.
-func (f *fakeSessions) register(format sessionFormat, frame []byte, answer map[string]any) bool {
+func (f *fakeSessions) register(format sessionFormat, frame []byte, response map[string]any) bool {
 	var asked sentRegistration
 	if format.unmarshal(frame, &asked) != nil || asked.Op != "register" {
 		return false
 	}
-	answer["rid"] = asked.RID
+	response["rid"] = asked.RID
 	if f.deny != nil {
 		if p := f.deny(&asked); p != nil {
-			answer["code"], answer["retryable"] = p.Code, p.Retryable
+			response["code"], response["retryable"] = p.Code, p.Retryable
 			return true
 		}
 	}
 	f.epochs++
 	f.seqs[f.epochs] = 0
 	f.bodies = append(f.bodies, asked.Registration)
-	answer["op"], answer["epoch"], answer["id"] = "ok", f.epochs, asked.ID
-	delete(answer, "code")
+	response["op"], response["epoch"], response["id"] = "ok", f.epochs, asked.ID
+	delete(response, "code")
 	return true
 }
 
@@ -265,9 +265,9 @@ func TestRefusedSessionIsReported(t *testing.T) {
 	})
 }
 
-// The node closes a session that does not answer its pings, so a session must read while
+// The node closes a session that does not respond to its pings, so a session must read while
 // it waits for its next request to become due.
-func TestWaitingSessionAnswersPings(t *testing.T) {
+func TestWaitingSessionRespondsToPings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()

@@ -46,9 +46,9 @@ type SoakResult struct {
 
 	RenewalsLost int64 `json:"renewals_lost"` // leases whose last acknowledged renewal is missing at the end; must be 0
 	LiveDied     int64 `json:"live_died"`     // leases that were renewed and died nevertheless; must be 0
-	Flaps        int64 `json:"flaps"`         // how often a flapper fell silent and was buried in time
-	FlappedEarly int64 `json:"flapped_early"` // how often a flapper was buried before its TTL was over; must be 0
-	Unburied     int64 `json:"unburied"`      // how often a silent flapper was not buried in time; must be 0
+	Flaps        int64 `json:"flaps"`         // how often a flapper fell silent and expired in time
+	FlappedEarly int64 `json:"flapped_early"` // how often a flapper expired before its TTL was over; must be 0
+	Unexpired    int64 `json:"unburied"`      // how often a silent flapper did not expire in time; must be 0
 	Events       int64 `json:"events"`        // events that watchers received
 	Disordered   int64 `json:"disordered"`    // events that came twice or out of order; must be 0
 	Broken       int64 `json:"broken"`        // watches that ended during the run
@@ -97,13 +97,13 @@ func (r *SoakResult) setVerdict() {
 
 // Failed returns an error if an acknowledged write was lost, a lease died that had to
 // live or lived on after it had to die, a figure grew that must not grow or could not
-// be judged, or a node was restarted or is dead.
+// be evaluated, or a node was restarted or is dead.
 func (r *SoakResult) Failed() error {
 	found := errors.Join(
 		checkZero(r.RenewalsLost, "acknowledged renewals were lost"),
 		checkZero(r.LiveDied, "leases that were renewed died"),
 		checkZero(r.FlappedEarly, "leases expired before their TTL had passed"),
-		checkZero(r.Unburied, "silent leases did not expire in time"),
+		checkZero(r.Unexpired, "silent leases did not expire in time"),
 		checkZero(r.Disordered, "events came twice or out of order"),
 		checkZero(r.ListsWrong, "lists were not complete"),
 		checkZero(r.Total(), "messages were lost, altered, repeated or out of order"),
@@ -149,7 +149,9 @@ func RunSoak(ctx context.Context, cfg SoakConfig) (*SoakResult, error) {
 		c.dropEnded()
 		var found losses
 		found, err = c.verify(checking)
-		r.RenewalsLost, r.LiveDied, r.Unverified = found.renewals, r.LiveDied+found.ended, r.Unverified+found.unverified
+		r.RenewalsLost = found.renewals
+		r.LiveDied += found.ended
+		r.Unverified += found.unverified
 	}
 	err = noteInterrupt(ctx, &r.Interrupted, err)
 	r.LeasesLeft = c.end(ctx)
@@ -206,14 +208,22 @@ func (c *SoakConfig) runLoads(ctx context.Context, leases *cohort, r *SoakResult
 
 	renewals, all := sum(beats), sum(beats, others, lists)
 	r.Renewals, r.RenewalsPerS, r.Latency = renewals.figures(took)
-	r.Seconds, r.LiveDied, r.Unverified = took.Seconds(), renewals.lost-renewals.late, renewals.late
-	r.Flaps, r.FlappedEarly, r.Unburied = flaps.flaps.Load(), flaps.early.Load(), flaps.unburied.Load()
-	r.Events, r.Disordered, r.Broken = events.Load(), watched.disordered.Load(), watched.broken.Load()
+	r.Seconds = took.Seconds()
+	r.LiveDied = renewals.lost - renewals.late
+	r.Unverified = renewals.late
+	r.Flaps = flaps.flaps.Load()
+	r.FlappedEarly = flaps.early.Load()
+	r.Unexpired = flaps.unexpired.Load()
+	r.Events = events.Load()
+	r.Disordered = watched.disordered.Load()
+	r.Broken = watched.broken.Load()
 	r.Lists, r.ListsWrong = lister.tally.Done.Load(), lister.wrong
-	r.Errors, r.ErrorCodes, r.Samples = all.Failed.Load(), all.Errors, len(samples)
+	r.Errors = all.Failed.Load()
+	r.ErrorCodes = all.Errors
+	r.Samples = len(samples)
 	for i, e := range c.Endpoints {
 		ofNode := collect(samples, func(now []sample) sample { return now[i] })
-		r.Nodes = append(r.Nodes, judgeNode(e, ofNode, growthBounds{c.Growth, c.Files}))
+		r.Nodes = append(r.Nodes, evaluateNode(e, ofNode, growthBounds{c.Growth, c.Files}))
 	}
 }
 
@@ -244,16 +254,16 @@ func (c *SoakConfig) sendBursts(ctx context.Context, failures *tally, r *SoakRes
 }
 
 const (
-	flapTTL      = time.Second
-	flapBeats    = 3                // renewals before the lease falls silent
-	flapPatience = 10 * time.Second // how long after its TTL a silent lease must be buried
-	flapPoll     = 100 * time.Millisecond
+	flapTTL     = time.Second
+	flapBeats   = 3                // renewals before the lease falls silent
+	flapTimeout = 10 * time.Second // how long after its TTL a silent lease must expire
+	flapPoll    = 100 * time.Millisecond
 )
 
 // flapCounts are the counters of all flappers together.
-type flapCounts struct{ flaps, early, unburied atomic.Int64 }
+type flapCounts struct{ flaps, early, unexpired atomic.Int64 }
 
-// flapper holds a lease, lets it fall silent until it is buried, and registers it
+// flapper holds a lease, lets it fall silent until it expires, and registers it
 // again. It belongs to one goroutine. Other goroutines read only the counters.
 type flapper struct {
 	client
@@ -299,9 +309,9 @@ func (f *flapper) comeBack() bool {
 	return true
 }
 
-// fallSilent sends no renewals until the lease is buried or held, or the patience ends.
+// fallSilent sends no renewals until the lease has expired or is held, or the wait timeout ends.
 func (f *flapper) fallSilent() {
-	for limit := f.sent.Add(flapTTL + flapPatience); f.ctx.Err() == nil; backoff.Sleep(f.ctx, flapPoll) {
+	for limit := f.sent.Add(flapTTL + flapTimeout); f.ctx.Err() == nil; backoff.Sleep(f.ctx, flapPoll) {
 		var l wire.Lease
 		if err := f.callJSON("GET", f.pathOf(wire.PathLeases, "/", f.lease.id, "?consistency=", readLeader), nil, &l); err != nil {
 			f.fail(err, 1)
@@ -317,7 +327,7 @@ func (f *flapper) fallSilent() {
 		case l.State == "held":
 			return
 		case time.Now().After(limit):
-			f.counts.unburied.Add(1)
+			f.counts.unexpired.Add(1)
 			return
 		}
 	}

@@ -46,12 +46,12 @@ func (g growthBounds) boundFor(kind figureKind) float64 {
 
 // SoakNode holds the figures of one node.
 type SoakNode struct {
-	Endpoint string   `json:"endpoint"`
-	Figures  []Figure `json:"figures"`
-	Missing  int      `json:"missing"`  // samples that could not be read
-	Restarts int      `json:"restarts"` // restarts of the node, after which its figures are not judged; must be 0
-	Dead     bool     `json:"dead"`     // the node did not answer at the end
-	Unjudged []string `json:"unjudged"` // figures that must not grow, but have no sample in the first or the last third of the run
+	Endpoint    string   `json:"endpoint"`
+	Figures     []Figure `json:"figures"`
+	Missing     int      `json:"missing"`  // samples that could not be read
+	Restarts    int      `json:"restarts"` // restarts of the node, after which its figures are not evaluated; must be 0
+	Dead        bool     `json:"dead"`     // the node did not respond at the end
+	Unevaluated []string `json:"unjudged"` // figures that must not grow, but have no sample in the first or the last third of the run
 }
 
 // Figure holds the medians of a figure in the first and the last third of a run.
@@ -64,12 +64,13 @@ type Figure struct {
 	Exceeded bool    `json:"exceeded"`
 }
 
-// judgeNode compares the figures in the samples of one node with the bounds.
-func judgeNode(endpoint string, samples []sample, bounds growthBounds) SoakNode {
-	n := SoakNode{Endpoint: endpoint, Figures: []Figure{}, Unjudged: []string{}}
+// evaluateNode compares the figures in the samples of one node with the bounds.
+func evaluateNode(endpoint string, samples []sample, bounds growthBounds) SoakNode {
+	n := SoakNode{Endpoint: endpoint, Figures: []Figure{}, Unevaluated: []string{}}
 	started := 0.0
 	for _, one := range samples {
-		if n.Dead = one.err != nil; n.Dead {
+		n.Dead = one.err != nil
+		if n.Dead {
 			n.Missing++
 			continue
 		}
@@ -86,19 +87,19 @@ func judgeNode(endpoint string, samples []sample, bounds growthBounds) SoakNode 
 			got.Exceeded = got.Exceeded && n.Restarts == 0
 			n.Figures = append(n.Figures, got)
 		} else if bound > 0 && (n.Missing == len(samples) || len(f.values(samples)) > 0) {
-			n.Unjudged = append(n.Unjudged, f.name) // a figure that the system never reports is no failure
+			n.Unevaluated = append(n.Unevaluated, f.name) // a figure that the system never reports is no failure
 		}
 	}
 	return n
 }
 
 // findFailure returns what is wrong with a node. A run that was interrupted may have
-// too few samples to judge.
+// too few samples to evaluate.
 func (n *SoakNode) findFailure(interrupted bool) error {
 	found := errors.Join(
 		check(!n.Dead, "%s: did not respond at the end", n.Endpoint),
 		check(n.Restarts == 0, "%s: was restarted %d times", n.Endpoint, n.Restarts),
-		check(interrupted || len(n.Unjudged) == 0, "%s: could not be evaluated: %s", n.Endpoint, strings.Join(n.Unjudged, ", ")),
+		check(interrupted || len(n.Unevaluated) == 0, "%s: could not be evaluated: %s", n.Endpoint, strings.Join(n.Unevaluated, ", ")),
 	)
 	for _, f := range n.Figures {
 		found = errors.Join(found, check(!f.Exceeded, "%s: %s grew by %.0f %%", n.Endpoint, f.Name, 100*f.Growth))

@@ -50,7 +50,7 @@ func TestSoakReportsBrokenPromises(t *testing.T) {
 		want func(*SoakResult) bool
 	}{
 		"a live one dies": {func(f *fakeRegistry) {
-			f.judge = func(l *fakeLease, age time.Duration) string {
+			f.decide = func(l *fakeLease, age time.Duration) string {
 				if l.hasNumber(0) && l.Seq == 2 {
 					return "expired"
 				}
@@ -58,7 +58,7 @@ func TestSoakReportsBrokenPromises(t *testing.T) {
 			}
 		}, func(r *SoakResult) bool { return r.LiveDied == 1 }},
 		"flappers die early": {func(f *fakeRegistry) {
-			f.judge = func(l *fakeLease, age time.Duration) string {
+			f.decide = func(l *fakeLease, age time.Duration) string {
 				if flapper(l) && age > 100*time.Millisecond {
 					return "expired"
 				}
@@ -205,7 +205,7 @@ func TestGrowingFiguresAreReported(t *testing.T) {
 		"restarted":                   {makeSamples(4, 100, 110, 105, 100, 10, 10, 900, 900, 900), "105 900 false"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := judgeNode("x", test.samples, growthBounds{flat: 0.3})
+			n := evaluateNode("x", test.samples, growthBounds{flat: 0.3})
 			f := n.Figures[0]
 			if got := fmt.Sprintf("%.0f %.0f %v", f.First, f.Last, f.Exceeded); len(n.Figures) != 1 || got != test.want {
 				t.Errorf("got %s, %+v, want %s", got, n, test.want)
@@ -214,7 +214,7 @@ func TestGrowingFiguresAreReported(t *testing.T) {
 	}
 }
 
-func TestFilesAreJudgedOnRequest(t *testing.T) {
+func TestFilesAreEvaluatedOnRequest(t *testing.T) {
 	samples := makeSamples(9, 1, 1, 1, 1, 1, 1)
 	for i := range samples {
 		samples[i].values[metricLog], samples[i].values[metricImage] = 16<<20, float64(1+i)*(2<<20)
@@ -228,7 +228,7 @@ func TestFilesAreJudgedOnRequest(t *testing.T) {
 		"by more than so":  {0.5, "n2: state_bytes grew by 400 %"},
 		"told in any case": {1e9, "<nil>"},
 	} {
-		n := judgeNode("n2", samples, growthBounds{flat: 0.3, files: test.bound})
+		n := evaluateNode("n2", samples, growthBounds{flat: 0.3, files: test.bound})
 		if got := fmt.Sprint(n.findFailure(false)); got != test.want || len(n.Figures) != 3 || n.Figures[2].Flat != (test.bound > 0) {
 			t.Errorf("%s: got %s, %+v, want %s", name, got, n.Figures, test.want)
 		}
@@ -236,7 +236,7 @@ func TestFilesAreJudgedOnRequest(t *testing.T) {
 }
 
 func TestVerdictNamesEveryFailure(t *testing.T) {
-	r := SoakResult{Renewals: 1, LiveDied: 2, Nodes: []SoakNode{judgeNode("n2", makeSamples(9, 1, 1, 1, 1, 100, 0), growthBounds{flat: 0.3})}}
+	r := SoakResult{Renewals: 1, LiveDied: 2, Nodes: []SoakNode{evaluateNode("n2", makeSamples(9, 1, 1, 1, 1, 100, 0), growthBounds{flat: 0.3})}}
 	r.setVerdict()
 	want := []string{"2 leases that were renewed died", "n2: did not respond at the end", "n2: goroutines grew by 9900 %"}
 	if r.Passed || !slices.Equal(r.Failures, want) {
@@ -248,11 +248,11 @@ func TestVerdictNamesEveryFailure(t *testing.T) {
 	}
 }
 
-func TestFiguresThatCannotBeJudged(t *testing.T) {
+func TestFiguresThatCannotBeEvaluated(t *testing.T) {
 	for name, samples := range map[string][]sample{
 		"none": nil, "two": makeSamples(9, 1, 2), "no first": makeSamples(9, 0, 0, 1, 2, 3, 4), "no last": makeSamples(9, 1, 2, 3, 4, 0, 0),
 	} {
-		if n := judgeNode("x", samples, growthBounds{flat: 0.3}); len(n.Figures) != 0 || !slices.Contains(n.Unjudged, "goroutines") || n.findFailure(false) == nil {
+		if n := evaluateNode("x", samples, growthBounds{flat: 0.3}); len(n.Figures) != 0 || !slices.Contains(n.Unevaluated, "goroutines") || n.findFailure(false) == nil {
 			t.Errorf("%s: got %+v", name, n)
 		}
 	}
@@ -267,15 +267,15 @@ func TestDeadAndRestartedNodesAreReported(t *testing.T) {
 		"missing once":   {makeSamples(9, 1, 1, 1, 1, 0, 1), "<nil>"},
 		"dead":           {makeSamples(9, 1, 1, 1, 1, 1, 0), "n2: did not respond at the end"},
 		"restarted":      {makeSamples(3, 1, 1, 1, 1, 1, 1), "n2: was restarted 1 times"},
-		"not judged":     {makeSamples(9, 0, 0, 1, 1, 1, 1), "n2: could not be evaluated: goroutines"},
+		"not evaluated":  {makeSamples(9, 0, 0, 1, 1, 1, 1), "n2: could not be evaluated: goroutines"},
 		"grown too much": {makeSamples(9, 1, 1, 1, 1, 100, 100), "n2: goroutines grew by 9900 %"},
 	} {
-		n := judgeNode("n2", test.samples, growthBounds{flat: 0.3})
+		n := evaluateNode("n2", test.samples, growthBounds{flat: 0.3})
 		if got := fmt.Sprint(n.findFailure(false)); got != test.want {
 			t.Errorf("%s: got %s, want %s", name, got, test.want)
 		}
 	}
-	n := judgeNode("n2", makeSamples(9, 1), growthBounds{flat: 0.3})
+	n := evaluateNode("n2", makeSamples(9, 1), growthBounds{flat: 0.3})
 	if err := n.findFailure(true); err != nil {
 		t.Errorf("ended early: %v", err)
 	}

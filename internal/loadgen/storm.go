@@ -14,57 +14,57 @@ import (
 // Phases of a storm, between granting and ending the leases.
 const (
 	PhaseSilence = "silence" // the leases that will fall silent are renewed for the last time
-	PhaseStorm   = "storm"   // the run waits until they are buried
+	PhaseStorm   = "storm"   // the run waits until they expire
 )
 
 // StormConfig says how many leases there are, and how many of them fall silent at once.
 type StormConfig struct {
 	Target
-	Leases   int           // full leases, of a service that only this run uses
-	Silent   int           // leases that fall silent; 0: all
-	TTL      time.Duration // of each lease. It must be long enough to renew all leases three times
-	LiveRate float64       // single heartbeats a second for the leases that live on. Leases beyond that rate are renewed in batches
-	Patience time.Duration // how long to wait for a burial after it was due
-	Runs     int           // how often to repeat the whole storm
+	Leases      int           // full leases, of a service that only this run uses
+	Silent      int           // leases that fall silent; 0: all
+	TTL         time.Duration // of each lease. It must be long enough to renew all leases three times
+	LiveRate    float64       // single heartbeats a second for the leases that live on. Leases beyond that rate are renewed in batches
+	WaitTimeout time.Duration // how long to wait for an expiry after it was due
+	Runs        int           // how often to repeat the whole storm
 }
 
 // StormResult is the result of a storm. It is the JSON object that `bench storm -o
 // json` prints. All times are measured on the driver's clock.
 type StormResult struct {
 	Mode    string  `json:"mode"`
-	Seconds float64 `json:"seconds"` // from the last renewal until the watch reported the last burial
+	Seconds float64 `json:"seconds"` // from the last renewal until the watch reported the last expiry
 	Leases  int     `json:"leases"`
 	Silent  int     `json:"silent"`
 	TTLMS   int64   `json:"ttl_ms"`
 
-	Buried   int64 `json:"buried"`    // silent leases that the watch reported as buried
-	Unburied int64 `json:"unburied"`  // silent leases that were neither buried in time nor held
-	Held     int64 `json:"held"`      // silent leases that the cluster's protection against mass expiry holds
-	Early    int64 `json:"early"`     // silent leases that were buried before their TTL was over
-	LiveDied int64 `json:"live_died"` // leases that were renewed and died nevertheless; must be 0
+	Expired   int64 `json:"buried"`    // silent leases that the watch reported as expired
+	Unexpired int64 `json:"unburied"`  // silent leases that neither expired in time nor were held
+	Held      int64 `json:"held"`      // silent leases that the cluster's protection against mass expiry holds
+	Early     int64 `json:"early"`     // silent leases that expired before their TTL was over
+	LiveDied  int64 `json:"live_died"` // leases that were renewed and died nevertheless; must be 0
 
 	SilenceMS float64 `json:"silence_ms"` // from the first to the last of the final renewals
-	SpreadMS  float64 `json:"spread_ms"`  // from the first to the last reported burial
-	Late      Latency `json:"late_ms"`    // from the moment when the TTL after the last renewal's sending was over until the burial was reported: the greatest lateness that is possible
+	SpreadMS  float64 `json:"spread_ms"`  // from the first to the last reported expiry
+	Late      Latency `json:"late_ms"`    // from the moment when the TTL after the last renewal's sending was over until the expiry was reported: the greatest lateness that is possible
 	LateLeast Latency `json:"late_least_ms"`
-	Overdue   Latency `json:"overdue_ms"` // as the certificates say
+	Overdue   Latency `json:"overdue_ms"` // as the end records say
 
 	LiveBeats int64   `json:"live_beats"` // acknowledged single heartbeats of the leases that live on
 	Calm      Latency `json:"live_calm_ms"`
-	Storm     Latency `json:"live_storm_ms"` // from the moment when the first burial was due until the last was reported
+	Storm     Latency `json:"live_storm_ms"` // from the moment when the first expiry was due until the last was reported
 
-	Usage // from the last renewal until the last reported burial; one request is one burial
+	Usage // from the last renewal until the last reported expiry; one request is one expiry
 
 	Grants       int64            `json:"grants"`
 	GrantsPerS   float64          `json:"grants_per_s"`
 	GrantLatency Latency          `json:"grant_latency_ms"`
 	Broken       int64            `json:"broken"`    // streams of the watch that ended during the run
-	Anew         int64            `json:"anew"`      // how often the watch was too slow and lost events
+	StartedOver  int64            `json:"anew"`      // how often the watch was too slow and lost events
 	Refused      int64            `json:"refused"`   // silent leases that had ended before their last renewal; nothing is known about their lateness
 	LiveLate     int64            `json:"live_late"` // leases that live on, but died because they were not renewed within their TTL
 	LeasesLeft   int              `json:"leases_left"`
 	Endpoints    []string         `json:"endpoints"`
-	Errors       int64            `json:"errors"` // renewals that were refused or got no answer
+	Errors       int64            `json:"errors"` // renewals that were refused or got no response
 	ErrorCodes   map[string]int64 `json:"error_codes"`
 	Interrupted  bool             `json:"interrupted"`
 	Runs         []StormResult    `json:"runs,omitempty"` // the single storms, if there were several
@@ -72,7 +72,7 @@ type StormResult struct {
 
 // StormDefaults returns the configuration that a zero StormConfig stands for.
 func StormDefaults() StormConfig {
-	return StormConfig{Target: targetDefaults, Leases: 10_000, TTL: 10 * time.Second, LiveRate: 1_000, Patience: 30 * time.Second, Runs: 1}
+	return StormConfig{Target: targetDefaults, Leases: 10_000, TTL: 10 * time.Second, LiveRate: 1_000, WaitTimeout: 30 * time.Second, Runs: 1}
 }
 
 func (r *StormResult) setRuns(runs []StormResult) { r.Runs = runs } //nolint:unused // a generic function calls it
@@ -90,13 +90,13 @@ func (r *StormResult) Failed() error {
 		return nil
 	case r.Refused > 0:
 		return fmt.Errorf("%d silent leases had ended before their last renewal: the driver was too late or the cluster too early", r.Refused)
-	case r.Unburied > 0:
-		return fmt.Errorf("%d of %d silent leases did not expire in time", r.Unburied, r.Silent)
+	case r.Unexpired > 0:
+		return fmt.Errorf("%d of %d silent leases did not expire in time", r.Unexpired, r.Silent)
 	}
 	return nil
 }
 
-// RunStorm lets leases fall silent at once. It returns how late they were buried, and
+// RunStorm lets leases fall silent at once. It returns how late they expired, and
 // how heartbeats of the other leases fared meanwhile. When ctx ends, it returns what it
 // has measured so far. An error says that the configuration is wrong (ErrConfig), that
 // no node serves the watch, or that the cluster gave a refusal that no retry would
@@ -110,7 +110,7 @@ func RunStorm(ctx context.Context, cfg StormConfig) (*StormResult, error) {
 		checkTTL(cfg.TTL),
 		check(cfg.LiveRate > 0 && cfg.LiveRate <= maxBeatRate, "live rate %v: want more than 0, at most 1,000,000", cfg.LiveRate),
 		checkCount("runs", cfg.Runs, maxRuns),
-		checkPositive("patience", cfg.Patience),
+		checkPositive("patience", cfg.WaitTimeout),
 	); err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func RunStorm(ctx context.Context, cfg StormConfig) (*StormResult, error) {
 			Mode: "storm", Leases: cfg.Leases, Silent: cfg.Silent, TTLMS: cfg.TTL.Milliseconds(),
 			Endpoints: cfg.Endpoints, ErrorCodes: map[string]int64{},
 		}
-		c, b := newFullCohort(&cfg.Target, cfg.Leases, cfg.TTL), newBurials(cfg.Prefix, cfg.Leases, cfg.Silent, cfg.TTL)
+		c, b := newFullCohort(&cfg.Target, cfg.Leases, cfg.TTL), newExpiries(cfg.Prefix, cfg.Leases, cfg.Silent, cfg.TTL)
 		started := time.Now()
 		grants, err := c.grantWhileRenewing(ctx)
 		r.Grants, r.GrantsPerS, r.GrantLatency = grants.figures(time.Since(started))
@@ -127,7 +127,7 @@ func RunStorm(ctx context.Context, cfg StormConfig) (*StormResult, error) {
 			err = cfg.measureStorm(ctx, c, b, r)
 		}
 		err = noteInterrupt(ctx, &r.Interrupted, err)
-		b.forgetBuried(c.leases)
+		b.forgetExpired(c.leases)
 		r.LeasesLeft = c.end(ctx)
 		return r, err
 	})
@@ -136,7 +136,7 @@ func RunStorm(ctx context.Context, cfg StormConfig) (*StormResult, error) {
 // measureStorm lets the first leases of the cohort fall silent, and writes the figures into
 // r. Of the other leases, the first are renewed by single heartbeats and the rest in
 // batches.
-func (c *StormConfig) measureStorm(ctx context.Context, leases *cohort, b *burials, r *StormResult) error {
+func (c *StormConfig) measureStorm(ctx context.Context, leases *cohort, b *expiries, r *StormResult) error {
 	var watched watchCounts
 	background := newGroup(context.WithoutCancel(ctx))
 	defer background.stop()
@@ -165,8 +165,8 @@ func (c *StormConfig) measureStorm(ctx context.Context, leases *cohort, b *buria
 
 	lastBeats := c.renewSilentOnce(ctx, leases, b)
 	meter := startMeter(ctx, &c.Target)
-	c.waitForBurials(ctx, b, &part)
-	r.Usage = meter.stop(b.buriedCount())
+	c.waitForExpiries(ctx, b, &part)
+	r.Usage = meter.stop(b.expiredCount())
 	background.stop()
 
 	b.fillResult(r)
@@ -176,7 +176,10 @@ func (c *StormConfig) measureStorm(ctx context.Context, leases *cohort, b *buria
 	r.LiveLate = b.countLate(living)
 	r.LiveDied -= r.LiveLate
 	all := sum(singles, keepers.tallies, lastBeats)
-	r.Errors, r.ErrorCodes, r.Broken, r.Anew = all.Failed.Load(), all.Errors, watched.broken.Load(), watched.restarted.Load()
+	r.Errors = all.Failed.Load()
+	r.ErrorCodes = all.Errors
+	r.Broken = watched.broken.Load()
+	r.StartedOver = watched.restarted.Load()
 	return nil
 }
 
@@ -189,7 +192,7 @@ const (
 
 // renewSilentOnce renews the leases that will fall silent for the last time, as fast as
 // the cluster can.
-func (c *StormConfig) renewSilentOnce(ctx context.Context, leases *cohort, b *burials) tallies {
+func (c *StormConfig) renewSilentOnce(ctx context.Context, leases *cohort, b *expiries) tallies {
 	p := leases.newKeepers(ctx, leases.leases[:c.Silent])
 	defer p.close()
 	defer c.reportPhase(Progress{Phase: PhaseSilence, Total: int64(c.Silent)}, func() (int64, int64) {
@@ -200,13 +203,13 @@ func (c *StormConfig) renewSilentOnce(ctx context.Context, leases *cohort, b *bu
 	return p.tallies
 }
 
-// waitForBurials waits until all silent leases are buried or held, or until the patience
-// ends. The storm starts when the first burial is due.
-func (c *StormConfig) waitForBurials(ctx context.Context, b *burials, part *atomic.Int32) {
-	defer c.reportPhase(Progress{Phase: PhaseStorm, Total: int64(c.Silent)}, func() (int64, int64) { return b.buriedCount(), 0 })()
+// waitForExpiries waits until all silent leases have expired or are held, or until the wait timeout
+// ends. The storm starts when the first expiry is due.
+func (c *StormConfig) waitForExpiries(ctx context.Context, b *expiries, part *atomic.Int32) {
+	defer c.reportPhase(Progress{Phase: PhaseStorm, Total: int64(c.Silent)}, func() (int64, int64) { return b.expiredCount(), 0 })()
 	first, last := b.dueTimes()
 	storm := time.AfterFunc(time.Until(first), func() { part.CompareAndSwap(partCalm, partStorm) })
 	defer storm.Stop()
-	waitFor(ctx, b.all, time.Until(last.Add(c.Patience)))
+	waitFor(ctx, b.all, time.Until(last.Add(c.WaitTimeout)))
 	part.Store(partAfter)
 }

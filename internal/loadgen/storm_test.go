@@ -15,11 +15,11 @@ import (
 
 func stormConfig(endpoints ...string) StormConfig {
 	return StormConfig{
-		Target: Target{Endpoints: endpoints}, Leases: 60, Silent: 40, TTL: time.Second, LiveRate: 50, Patience: 5 * time.Second,
+		Target: Target{Endpoints: endpoints}, Leases: 60, Silent: 40, TTL: time.Second, LiveRate: 50, WaitTimeout: 5 * time.Second,
 	}
 }
 
-func TestStormBuriesTheSilentOnly(t *testing.T) {
+func TestStormExpiresOnlySilentLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		registry := newFakeRegistry()
 		phases := map[string]bool{}
@@ -29,7 +29,7 @@ func TestStormBuriesTheSilentOnly(t *testing.T) {
 		if err != nil || got.Failed() != nil {
 			t.Fatal(err, got.Failed())
 		}
-		if got.Buried != 40 || got.Unburied+got.Early+got.LiveDied+got.Held+got.Errors != 0 || got.Grants != 60 || got.LeasesLeft != 0 {
+		if got.Expired != 40 || got.Unexpired+got.Early+got.LiveDied+got.Held+got.Errors != 0 || got.Grants != 60 || got.LeasesLeft != 0 {
 			t.Errorf("result %+v", got)
 		}
 		if got.Late.P50 <= 0 || got.Late.Max < got.LateLeast.Max || got.Overdue.P50 < 7 || got.SilenceMS <= 0 || got.Seconds < .5 {
@@ -59,16 +59,16 @@ func TestStormsEndAfterAFailure(t *testing.T) {
 			if p.Phase == PhaseEnd { // the first storm has ended
 				registry.mu.Lock()
 				defer registry.mu.Unlock()
-				registry.judge = func(*fakeLease, time.Duration) string { return "" }
+				registry.decide = func(*fakeLease, time.Duration) string { return "" }
 			}
 		}
-		cfg.Patience = 500 * time.Millisecond
+		cfg.WaitTimeout = 500 * time.Millisecond
 		got, err := RunStorm(t.Context(), cfg)
 		if err != nil || len(got.Runs) != 2 {
 			t.Fatalf("%d runs, %v", len(got.Runs), err)
 		}
-		if got.Unburied != 0 || got.Runs[1].Unburied != 40 || got.Failed() == nil {
-			t.Errorf("not buried: %d, in the second run %d; %v", got.Unburied, got.Runs[1].Unburied, got.Failed())
+		if got.Unexpired != 0 || got.Runs[1].Unexpired != 40 || got.Failed() == nil {
+			t.Errorf("not expired: %d, in the second run %d; %v", got.Unexpired, got.Runs[1].Unexpired, got.Failed())
 		}
 	})
 }
@@ -78,7 +78,7 @@ func TestStormWithAllLeasesSilent(t *testing.T) {
 		cfg := stormConfig(serve(t, newFakeRegistry()))
 		cfg.Silent = 0
 		got, err := RunStorm(t.Context(), cfg)
-		if err != nil || got.Failed() != nil || got.Silent != 60 || got.Buried != 60 || got.LiveBeats != 0 {
+		if err != nil || got.Failed() != nil || got.Silent != 60 || got.Expired != 60 || got.LiveBeats != 0 {
 			t.Errorf("result %+v, %v", got, err)
 		}
 	})
@@ -88,47 +88,47 @@ func TestStormWithAllLeasesSilent(t *testing.T) {
 // the 51st or the 60th, which live on.
 func TestStormReportsBrokenPromises(t *testing.T) {
 	for name, test := range map[string]struct {
-		judge func(f *fakeRegistry, l *fakeLease, age time.Duration) string
-		want  func(*StormResult) bool
-		fails bool
+		decide func(f *fakeRegistry, l *fakeLease, age time.Duration) string
+		want   func(*StormResult) bool
+		fails  bool
 	}{
 		"a live one dies": {func(f *fakeRegistry, l *fakeLease, age time.Duration) string {
 			if l.hasNumber(50) && f.watched && age > 150*time.Millisecond {
 				return "expired"
 			}
 			return expireAfterTTL(l, age)
-		}, func(r *StormResult) bool { return r.LiveDied == 1 && r.Buried == 40 }, true},
+		}, func(r *StormResult) bool { return r.LiveDied == 1 && r.Expired == 40 }, true},
 		"a live one of a batch dies": {func(f *fakeRegistry, l *fakeLease, age time.Duration) string {
 			if l.hasNumber(59) && f.watched && age > 150*time.Millisecond {
 				return "expired"
 			}
 			return expireAfterTTL(l, age/2) // the storm lasts for more than another TTL
-		}, func(r *StormResult) bool { return r.LiveDied == 1 && r.LiveLate == 0 && r.Buried == 40 }, true},
+		}, func(r *StormResult) bool { return r.LiveDied == 1 && r.LiveLate == 0 && r.Expired == 40 }, true},
 		"one dies early": {func(f *fakeRegistry, l *fakeLease, age time.Duration) string {
 			if l.hasNumber(10) && l.Seq > 0 && f.watched && age > 250*time.Millisecond {
 				return "expired"
 			}
 			return expireAfterTTL(l, age)
-		}, func(r *StormResult) bool { return r.Early == 1 && r.Buried == 40 }, true},
-		"one is not buried": {func(_ *fakeRegistry, l *fakeLease, age time.Duration) string {
+		}, func(r *StormResult) bool { return r.Early == 1 && r.Expired == 40 }, true},
+		"one does not expire": {func(_ *fakeRegistry, l *fakeLease, age time.Duration) string {
 			if l.hasNumber(10) {
 				return ""
 			}
 			return expireAfterTTL(l, age)
-		}, func(r *StormResult) bool { return r.Unburied == 1 && r.Buried == 39 }, true},
+		}, func(r *StormResult) bool { return r.Unexpired == 1 && r.Expired == 39 }, true},
 		"all are held": {func(_ *fakeRegistry, l *fakeLease, age time.Duration) string {
 			if expireAfterTTL(l, age) != "" {
 				return "held"
 			}
 			return ""
-		}, func(r *StormResult) bool { return r.Held == 40 && r.Buried == 0 && r.Unburied == 0 }, false},
+		}, func(r *StormResult) bool { return r.Held == 40 && r.Expired == 0 && r.Unexpired == 0 }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				registry := newFakeRegistry()
-				registry.judge = func(l *fakeLease, age time.Duration) string { return test.judge(registry, l, age) }
+				registry.decide = func(l *fakeLease, age time.Duration) string { return test.decide(registry, l, age) }
 				cfg := stormConfig(serve(t, registry))
-				cfg.Patience = 3 * time.Second
+				cfg.WaitTimeout = 3 * time.Second
 				got, err := RunStorm(t.Context(), cfg)
 				if err != nil || !test.want(got) || (got.Failed() != nil) != test.fails {
 					t.Errorf("result %+v, %v, %v", got, err, got.Failed())
@@ -153,7 +153,7 @@ func withoutHeartbeats(registry *fakeRegistry) http.Handler {
 func TestStormExcusesLeasesThatWereNotRenewedInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		got, err := RunStorm(t.Context(), stormConfig(serve(t, withoutHeartbeats(newFakeRegistry()))))
-		if err != nil || got.Failed() != nil || got.LiveLate != 16 || got.Buried != 40 {
+		if err != nil || got.Failed() != nil || got.LiveLate != 16 || got.Expired != 40 {
 			t.Errorf("result %+v, %v, %v", got, err, got.Failed())
 		}
 	})
@@ -162,7 +162,7 @@ func TestStormExcusesLeasesThatWereNotRenewedInTime(t *testing.T) {
 func TestStormExcusesNoEarlyEndOfALeaseWhoseHeartbeatsHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		registry := newFakeRegistry()
-		registry.judge = func(l *fakeLease, age time.Duration) string {
+		registry.decide = func(l *fakeLease, age time.Duration) string {
 			if l.hasNumber(55) && registry.watched && age > 500*time.Millisecond {
 				return "expired"
 			}
@@ -181,7 +181,7 @@ func TestStormRenewsWhileItGrants(t *testing.T) {
 		cfg := stormConfig(serve(t, slowToGrant(newFakeRegistry())))
 		started := time.Now()
 		got, err := RunStorm(t.Context(), cfg)
-		if err != nil || got.Failed() != nil || got.Buried != 40 || got.ErrorCodes["lease_ended"] != 0 || time.Since(started) < 5*cfg.TTL/2 {
+		if err != nil || got.Failed() != nil || got.Expired != 40 || got.ErrorCodes["lease_ended"] != 0 || time.Since(started) < 5*cfg.TTL/2 {
 			t.Errorf("result %+v, %v, %v", got, err, got.Failed())
 		}
 	})
@@ -202,7 +202,7 @@ func slowToGrant(registry *fakeRegistry) *fakeRegistry {
 func TestStormFailsIfLeasesEndWhileItGrants(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		registry := slowToGrant(newFakeRegistry())
-		registry.judge = func(l *fakeLease, _ time.Duration) string {
+		registry.decide = func(l *fakeLease, _ time.Duration) string {
 			if l.hasNumber(10) && l.Seq == 1 {
 				return "expired"
 			}
@@ -236,7 +236,7 @@ func TestStormCanBeInterrupted(t *testing.T) {
 				}
 			}
 			got, err := RunStorm(ctx, cfg)
-			if err != nil || !got.Interrupted || got.Failed() != nil || got.Buried != 0 {
+			if err != nil || !got.Interrupted || got.Failed() != nil || got.Expired != 0 {
 				t.Errorf("%s: result %+v, %v, %v", phase, got, err, got.Failed())
 			}
 			cancel()
@@ -250,7 +250,7 @@ func TestStormConfigIsChecked(t *testing.T) {
 		"silent 61":    func(c *StormConfig) { c.Silent = 61 },
 		"ttl 1ms":      func(c *StormConfig) { c.TTL = time.Millisecond },
 		"live rate -1": func(c *StormConfig) { c.LiveRate = -1 },
-		"patience -1s": func(c *StormConfig) { c.Patience = -time.Second },
+		"patience -1s": func(c *StormConfig) { c.WaitTimeout = -time.Second },
 		"no endpoint":  func(c *StormConfig) { c.Endpoints = nil },
 	} {
 		cfg := stormConfig("http://x")

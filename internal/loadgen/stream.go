@@ -34,7 +34,8 @@ func startAll(ctx context.Context, g *group, n int, timeout time.Duration, newHo
 	var last atomic.Pointer[error] // the last failure
 	last.Store(new(error))
 	failed := func(err error) {
-		if last.Store(&err); isFinal(err) {
+		last.Store(&err)
+		if isFinal(err) {
 			refuse(err)
 		}
 	}
@@ -153,7 +154,8 @@ func (w *watcher) watch(ready func(), failed func(error)) {
 		})
 	}, func(err error) {
 		failed(err)
-		if w.counts.broken.Add(1); problemOf(err).Code == wire.CodeCompacted {
+		w.counts.broken.Add(1)
+		if problemOf(err).Code == wire.CodeCompacted {
 			w.counts.restarted.Add(1)
 			w.last, w.hasRevision = 0, false
 		}

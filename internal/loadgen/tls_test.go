@@ -27,7 +27,7 @@ func TestRunOverTLSWithAToken(t *testing.T) {
 		sessions := &fakeSessions{fakeCluster: cluster}
 		handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if p := cluster.refuse(r); p != nil {
-				answer(w, p.Status, p)
+				respond(w, p.Status, p)
 				return
 			}
 			sessions.ServeHTTP(w, r)

@@ -31,12 +31,12 @@ type WatchResult struct {
 	Seconds float64 `json:"seconds"` // how long the run made changes
 	Changes int64   `json:"changes"` // acknowledged changes
 	Events  int64   `json:"events"`  // events that watchers received
-	Errors  int64   `json:"errors"`  // changes that were refused or got no answer
+	Errors  int64   `json:"errors"`  // changes that were refused or got no response
 
-	Missed     int64 `json:"missed"`     // events that a watcher did not receive within the time-out
-	Disordered int64 `json:"disordered"` // events that came twice or out of order
-	Broken     int64 `json:"broken"`     // streams that ended during the run
-	Anew       int64 `json:"anew"`       // watches that lost events and had to start again
+	Missed      int64 `json:"missed"`     // events that a watcher did not receive within the time-out
+	Disordered  int64 `json:"disordered"` // events that came twice or out of order
+	Broken      int64 `json:"broken"`     // streams that ended during the run
+	StartedOver int64 `json:"anew"`       // watches that lost events and had to start again
 
 	Write Latency `json:"write_ms"` // until a change was acknowledged
 	First Latency `json:"first_ms"` // from the sending of a change until the first watcher had it
@@ -87,7 +87,9 @@ func RunWatch(ctx context.Context, cfg WatchConfig) (*WatchResult, error) {
 	}
 	r.Usage = meter.stop(r.Changes)
 	watchers.stop()
-	r.Disordered, r.Broken, r.Anew = counts.disordered.Load(), counts.broken.Load(), counts.restarted.Load()
+	r.Disordered = counts.disordered.Load()
+	r.Broken = counts.broken.Load()
+	r.StartedOver = counts.restarted.Load()
 	return r, noteInterrupt(ctx, &r.Interrupted, err)
 }
 
@@ -105,7 +107,9 @@ func (c *WatchConfig) makeChanges(ctx context.Context, arrivals *arrivals, r *Wa
 	ctx, cancel := context.WithTimeout(ctx, c.Duration)
 	defer cancel()
 	defer c.reportPhase(Progress{Phase: PhaseChange, Of: c.Duration}, changes.counts)()
-	first, last, started := driver.NewHistogram(), driver.NewHistogram(), time.Now()
+	first := driver.NewHistogram()
+	last := driver.NewHistogram()
+	started := time.Now()
 	every(ctx, c.Every, func() {
 		sent := time.Now()
 		revision, err := changer.toggle(l, body)
@@ -129,7 +133,9 @@ func (c *WatchConfig) makeChanges(ctx context.Context, arrivals *arrivals, r *Wa
 	}
 	r.Seconds, r.ErrorCodes = time.Since(started).Seconds(), changer.tally.Errors
 	r.Changes, r.Errors = changes.counts()
-	r.Write, r.First, r.Last = driver.LatencyOf(changer.tally.Latency), driver.LatencyOf(first), driver.LatencyOf(last)
+	r.Write = driver.LatencyOf(changer.tally.Latency)
+	r.First = driver.LatencyOf(first)
+	r.Last = driver.LatencyOf(last)
 }
 
 // Failed returns an error if a watcher did not receive every change once and in order,
@@ -178,7 +184,8 @@ func (a *arrivals) noteArrival(revision uint64, _ []byte, at time.Time) {
 	if at.After(change.last) {
 		change.last = at
 	}
-	if change.n++; change.n == a.want {
+	change.n++
+	if change.n == a.want {
 		close(change.full)
 	}
 }

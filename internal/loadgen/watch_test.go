@@ -46,10 +46,10 @@ func (f *fakeHub) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	f.mu.Unlock()
 	if r.Method == http.MethodPut {
-		answer(w, 201, wire.Grant{Epoch: revision, Revision: revision})
+		respond(w, 201, wire.Grant{Epoch: revision, Revision: revision})
 		return
 	}
-	answer(w, 200, wire.Certificate{Revision: revision})
+	respond(w, 200, wire.Certificate{Revision: revision})
 }
 
 func (f *fakeHub) watch(w http.ResponseWriter, r *http.Request) {
@@ -115,7 +115,7 @@ func TestWatchersReceiveEveryChange(t *testing.T) {
 		if err != nil || got.Failed() != nil {
 			t.Fatal(err, got.Failed())
 		}
-		if got.Changes == 0 || got.Events != 20*got.Changes || got.Missed+got.Disordered+got.Broken+got.Anew+got.Errors != 0 {
+		if got.Changes == 0 || got.Events != 20*got.Changes || got.Missed+got.Disordered+got.Broken+got.StartedOver+got.Errors != 0 {
 			t.Errorf("result %+v", got)
 		}
 		if got.First.P50 <= 0 || got.First.P50 > got.Last.P50 || got.Last.Max < got.Last.P50 {
@@ -173,7 +173,7 @@ func TestWatchersResumeAfterTheirLastEvent(t *testing.T) {
 			return []uint64{revision}
 		}
 		got, err := RunWatch(t.Context(), watchConfig(serve(t, hub)))
-		if err != nil || got.Broken != 5 || got.Missed != 0 || got.Anew != 0 || got.Events != 20*got.Changes {
+		if err != nil || got.Broken != 5 || got.Missed != 0 || got.StartedOver != 0 || got.Events != 20*got.Changes {
 			t.Errorf("result %+v, %v", got, err)
 		}
 	})
@@ -190,14 +190,14 @@ func TestWatchersStartAgainAfterCompaction(t *testing.T) {
 		}
 		hub.harm = func(n int, w http.ResponseWriter) bool {
 			if n == 20 { // the first stream that resumes
-				answer(w, 410, wire.NewProblem(wire.CodeCompacted, ""))
+				respond(w, 410, wire.NewProblem(wire.CodeCompacted, ""))
 			}
 			return n == 20
 		}
 		cfg := watchConfig(serve(t, hub))
 		cfg.Timeout = time.Second // the driver waits for the forgotten event as long as that
 		got, err := RunWatch(t.Context(), cfg)
-		if err != nil || got.Broken != 2 || got.Anew != 1 || got.Missed == 0 || got.Failed() == nil {
+		if err != nil || got.Broken != 2 || got.StartedOver != 1 || got.Missed == 0 || got.Failed() == nil {
 			t.Errorf("result %+v, %v", got, err)
 		}
 	})
@@ -209,10 +209,12 @@ func TestWatchRunFailsWithoutWatches(t *testing.T) {
 		want    string
 	}{
 		"refused": {http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			answer(w, 403, wire.NewProblem(wire.CodeForbidden, "no"))
+			respond(w, 403, wire.NewProblem(wire.CodeForbidden, "no"))
 		}), "forbidden: no"},
-		"silent":   {http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }), "no connection became ready for 1s"},
-		"overload": {http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { answer(w, 503, wire.NewProblem(wire.CodeOverloaded, "")) }), "overloaded"},
+		"silent": {http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }), "no connection became ready for 1s"},
+		"overload": {http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			respond(w, 503, wire.NewProblem(wire.CodeOverloaded, ""))
+		}), "overloaded"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -271,7 +273,7 @@ func TestArrivalHoldsTheFirstAndTheLastWatcher(t *testing.T) {
 		}()
 		synctest.Wait()
 		if got := a.waitForAll(t.Context(), 7, time.Second); got.n != 1 || time.Since(start) != time.Second {
-			t.Errorf("impatient: %+v after %v", got, time.Since(start))
+			t.Errorf("with a short timeout: %+v after %v", got, time.Since(start))
 		}
 		a.noteArrival(8, nil, start.Add(3*time.Second))
 		a.noteArrival(8, nil, start.Add(2*time.Second))

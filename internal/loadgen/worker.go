@@ -123,7 +123,8 @@ func (w *worker) grantLease(l *lease, from time.Time) error {
 	case errors.Is(err, errBadGrant):
 		return err
 	}
-	if w.countFailure(err, 1); !isFinal(err) {
+	w.countFailure(err, 1)
+	if !isFinal(err) {
 		w.backOff()
 	}
 	return w.grantError(sent, err)
@@ -196,7 +197,8 @@ func (w *worker) noteFailedRenewal(l *lease, err error) (slow bool) {
 	w.countFailure(err, 1)
 	switch p := problemOf(err); {
 	case isLeaseEnded(p.Code):
-		if w.tally.lost++; l.noteEnd(w.cohort.ttl, time.Now()) {
+		w.tally.lost++
+		if l.noteEnd(w.cohort.ttl, time.Now()) {
 			w.tally.late++
 		}
 		l.epoch = 0
@@ -255,7 +257,8 @@ func (w *worker) sendBatch(c *codec, batch []lease, from time.Time) (rejected ma
 	rejected = make(map[uint64]wire.Code, len(result.Rejected))
 	for _, b := range result.Rejected {
 		w.tally.CountRejected(string(b.Code), 1)
-		if rejected[b.Epoch] = b.Code; isLeaseEnded(b.Code) {
+		rejected[b.Epoch] = b.Code
+		if isLeaseEnded(b.Code) {
 			w.tally.lost++
 		}
 	}
@@ -287,7 +290,7 @@ func (w *worker) keepAlive() {
 // renewInBatches renews each lease once. It repeats a batch until it gets a response or a
 // final refusal. After each response it calls renewed, unless that is nil, with the time
 // at which the batch was first sent.
-func (w *worker) renewInBatches(leases []lease, renewed func(batch []lease, rejected map[uint64]wire.Code, sent, answered time.Time)) {
+func (w *worker) renewInBatches(leases []lease, renewed func(batch []lease, rejected map[uint64]wire.Code, sent, responded time.Time)) {
 	for batch := range slices.Chunk(leases, w.cohort.batch) {
 		for sent := time.Now(); w.ctx.Err() == nil; w.backOff() {
 			rejected, err := w.sendBatch(binaryCodec, batch, time.Now())

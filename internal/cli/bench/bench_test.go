@@ -26,7 +26,7 @@ var someUsage = loadgen.Usage{
 
 func TestBenchWatchTable(t *testing.T) {
 	result := &loadgen.WatchResult{
-		Mode: "watch", Seconds: 10, Changes: 50, Events: 250_000, Broken: 3, Anew: 1, Errors: 2, Missed: 4,
+		Mode: "watch", Seconds: 10, Changes: 50, Events: 250_000, Broken: 3, StartedOver: 1, Errors: 2, Missed: 4,
 		Write: someLatency, First: someLatency, Last: someLatency, Watchers: 5_000, Endpoints: []string{"a", "b"},
 		ErrorCodes: map[string]int64{"no_leader": 2}, Interrupted: true, Usage: someUsage,
 	}
@@ -247,10 +247,10 @@ the run was ended early
 
 func TestBenchStormTable(t *testing.T) {
 	result := &loadgen.StormResult{
-		Silent: 100_000, Leases: 1_000_000, TTLMS: 10_000, SilenceMS: 95.4, Buried: 99_000, SpreadMS: 812, Seconds: 11.04,
+		Silent: 100_000, Leases: 1_000_000, TTLMS: 10_000, SilenceMS: 95.4, Expired: 99_000, SpreadMS: 812, Seconds: 11.04,
 		Late: someLatency, LateLeast: someLatency, Overdue: someLatency, Calm: someLatency, Storm: someLatency, GrantLatency: someLatency,
-		Grants: 1_000_000, GrantsPerS: 30_000, LiveBeats: 12_345, Usage: someUsage, LiveDied: 1, Early: 2, Unburied: 3, Held: 997,
-		Broken: 2, Anew: 1, LeasesLeft: 4, ErrorCodes: map[string]int64{"no_leader": 2}, Interrupted: true,
+		Grants: 1_000_000, GrantsPerS: 30_000, LiveBeats: 12_345, Usage: someUsage, LiveDied: 1, Early: 2, Unexpired: 3, Held: 997,
+		Broken: 2, StartedOver: 1, LeasesLeft: 4, ErrorCodes: map[string]int64{"no_leader": 2}, Interrupted: true,
 	}
 	clitest.CheckText(t, func(w io.Writer) error { return printResult(w, false, result, printStorm) }, `
 100,000 of 1,000,000 leases of TTL 10s fell silent within 95.4 ms; 99,000 were ended within 812 ms; the run took 11.0 s after the last renewal
@@ -310,7 +310,7 @@ the run was ended early
 func TestBenchSoakTable(t *testing.T) {
 	result := &loadgen.SoakResult{
 		Seconds: 600, Leases: 1_000, Renewals: 300_000, RenewalsPerS: 500, Latency: someLatency, Flaps: 3_000, Events: 50_000, Delivered: 12_000,
-		Lists: 1_200, Samples: 119, Growth: 0.3, RenewalsLost: 1, LiveDied: 2, FlappedEarly: 3, Unburied: 4, Disordered: 5, Broken: 6, ListsWrong: 7,
+		Lists: 1_200, Samples: 119, Growth: 0.3, RenewalsLost: 1, LiveDied: 2, FlappedEarly: 3, Unexpired: 4, Disordered: 5, Broken: 6, ListsWrong: 7,
 		Findings: loadgen.Findings{Lost: 1, Altered: 1}, LeasesLeft: 8, ErrorCodes: map[string]int64{"no_leader": 2}, Interrupted: true,
 		Nodes: []loadgen.SoakNode{{Endpoint: "http://a", Missing: 1, Restarts: 2, Figures: []loadgen.Figure{
 			{Name: "goroutines", First: 1_000, Last: 2_000, Growth: 1, Flat: true, Exceeded: true},

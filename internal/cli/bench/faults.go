@@ -33,7 +33,7 @@ func newStormCmd() *cobra.Command {
 	f.DurationVar(&c.TTL, "ttl", c.TTL, "TTL of the leases; must be long enough to renew all leases three times")
 	f.Float64Var(&c.LiveRate, "live-rate", c.LiveRate, "heartbeats per second that are sent one by one for leases that stay alive; all others are sent in batches")
 	f.IntVar(&c.Runs, "runs", c.Runs, runsUsage)
-	f.DurationVar(&c.Patience, "patience", c.Patience, "timeout for the expiry of a lease, from the time when it was due")
+	f.DurationVar(&c.WaitTimeout, "patience", c.WaitTimeout, "timeout for the expiry of a lease, from the time when it was due")
 	checkSilent := func(f *pflag.FlagSet) error {
 		if c.Silent == 0 && f.Changed("silent") {
 			return exit.Usagef("--silent must be more than 0")
@@ -45,7 +45,7 @@ func newStormCmd() *cobra.Command {
 
 func printStorm(p *report, r *loadgen.StormResult) {
 	p.printf("%s of %s leases of TTL %s fell silent within %s; %s were ended within %s; the run took %.1f s after the last renewal%s\n",
-		num(r.Silent), num(r.Leases), render.Milliseconds(r.TTLMS), formatMS(r.SilenceMS), num(r.Buried), formatMS(r.SpreadMS), r.Seconds, runsText(len(r.Runs)))
+		num(r.Silent), num(r.Leases), render.Milliseconds(r.TTLMS), formatMS(r.SilenceMS), num(r.Expired), formatMS(r.SpreadMS), r.Seconds, runsText(len(r.Runs)))
 	p.latencies("END OF A LEASE", latencyRow("late, at most", r.Late), latencyRow("late, at least", r.LateLeast), latencyRow("late by its certificate", r.Overdue))
 	printRuns(p, r.Runs, func(one loadgen.StormResult) []figure {
 		figures := []figure{{"late, at most, p50", "%.0f ms", one.Late.P50}, {"late, at most, max", "%.0f ms", one.Late.Max}, {"grants a second", "%.0f", one.GrantsPerS}}
@@ -60,11 +60,11 @@ func printStorm(p *report, r *loadgen.StormResult) {
 		when(r.LiveBeats > 0, latencyRow("heartbeat before the storm", r.Calm)),
 		when(r.LiveBeats > 0, latencyRow("heartbeat in the storm", r.Storm)))
 	p.usage(r.Usage)
-	p.printf("\nrenewed leases that ended %s, silent leases that ended early %s, silent leases that did not end %s\n", num(r.LiveDied), num(r.Early), num(r.Unburied))
+	p.printf("\nrenewed leases that ended %s, silent leases that ended early %s, silent leases that did not end %s\n", num(r.LiveDied), num(r.Early), num(r.Unexpired))
 	p.note(r.LiveLate, unverifiedNote)
 	p.note(r.Refused, "%s silent leases had ended before their last renewal: their lateness is not known\n")
 	p.note(r.Held, "%s leases are HELD by the cluster's protection against mass expiry\n")
-	p.note(r.Broken, "the watch was interrupted %s times, and lost events "+num(r.Anew)+" times\n")
+	p.note(r.Broken, "the watch was interrupted %s times, and lost events "+num(r.StartedOver)+" times\n")
 	p.ending(r.ErrorCodes, r.LeasesLeft, r.Interrupted)
 }
 
@@ -90,7 +90,7 @@ func newFailoverCmd() *cobra.Command {
 	f.IntVar(&c.Leases, "leases", c.Leases, "how many leases to hold meanwhile, 1 to 1000000")
 	f.DurationVar(&c.TTL, "ttl", c.TTL, "TTL of the leases")
 	f.DurationVar(&c.Steady, "steady", c.Steady, "how long to write before each kill")
-	f.DurationVar(&c.Patience, "patience", c.Patience, "timeout for the first write after a kill, and for a node to become ready")
+	f.DurationVar(&c.WaitTimeout, "patience", c.WaitTimeout, "timeout for the first write after a kill, and for a node to become ready")
 	f.StringArrayVar(&c.ServerArgs, "server-arg", nil, "another argument for rollcall server; may be repeated")
 	var out command.Output
 	out.AddFlags(cmd)
@@ -172,7 +172,7 @@ func printSoak(p *report, r *loadgen.SoakResult) {
 	p.latencies("REQUEST", latencyRow("heartbeat", r.Latency))
 	printGrowth(p, r)
 	p.printf("\nrenewals lost %s, renewed leases that ended %s, silent leases that ended early %s, silent leases that did not end %s\n",
-		num(r.RenewalsLost), num(r.LiveDied), num(r.FlappedEarly), num(r.Unburied))
+		num(r.RenewalsLost), num(r.LiveDied), num(r.FlappedEarly), num(r.Unexpired))
 	p.note(r.Unverified, unverifiedNote)
 	p.printf("events repeated or out of order %s, watches interrupted %s; incomplete lists %s; messages lost or altered %s\n",
 		num(r.Disordered), num(r.Broken), num(r.ListsWrong), num(r.Total()))
@@ -203,8 +203,8 @@ func printGrowth(p *report, r *loadgen.SoakResult) {
 		if n.Dead {
 			p.printf("%s: DID NOT RESPOND AT THE END\n", n.Endpoint)
 		}
-		if len(n.Unjudged) > 0 {
-			p.printf("%s: could not be evaluated: %s\n", n.Endpoint, strings.Join(n.Unjudged, ", "))
+		if len(n.Unevaluated) > 0 {
+			p.printf("%s: could not be evaluated: %s\n", n.Endpoint, strings.Join(n.Unevaluated, ", "))
 		}
 	}
 }

@@ -68,7 +68,7 @@ func printWatch(p *report, r *loadgen.WatchResult) {
 	p.latencies("CHANGE", latencyRow("acknowledged", r.Write), latencyRow("first watcher", r.First), latencyRow("last watcher", r.Last))
 	p.usage(r.Usage)
 	p.printf("\nevents missed %s, repeated or out of order %s; streams interrupted %s, of which began again with who is alive %s\n",
-		num(r.Missed), num(r.Disordered), num(r.Broken), num(r.Anew))
+		num(r.Missed), num(r.Disordered), num(r.Broken), num(r.StartedOver))
 	p.ending(r.ErrorCodes, 0, r.Interrupted)
 }
 
@@ -118,7 +118,7 @@ func newMailCmd() *cobra.Command {
 	f.IntVar(&c.Body, "body", c.Body, "size of each body in bytes, 2 to 65536")
 	flagparse.AcceptSize(f.Lookup("body"))
 	f.IntVar(&c.Page, "page", c.Page, "how many messages to read and acknowledge at once, 1 to 1000")
-	f.DurationVar(&c.Patience, "patience", c.Patience, "timeout for retrying a message, and for waiting for a missing one")
+	f.DurationVar(&c.WaitTimeout, "patience", c.WaitTimeout, "timeout for retrying a message, and for waiting for a missing one")
 	f.BoolVar(&c.Together, "together", false, "read the messages while they are sent, not afterwards")
 	return withScenario(cmd, &c, &c.Target, loadgen.RunMail, printMail, nonZero("senders", "mailboxes", "messages", "body", "page", "patience"))
 }

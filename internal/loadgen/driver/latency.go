@@ -10,7 +10,7 @@ import (
 // A histogram holds latencies from 1 µs to an hour with an error of 1 %. With
 // these limits it takes 27 kB. One more digit of precision would take 190 kB, and
 // the histograms of 512 connections would then push the servers under test out of
-// the processor's cache.
+// the CPU's cache.
 const (
 	lowestMicros  = 1
 	highestMicros = 3_600_000_000

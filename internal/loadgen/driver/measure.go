@@ -1,10 +1,10 @@
 // Package driver is the part of a load driver that does not depend on the system
 // under test: schedules of requests, counts, latencies, and a lean reader for
-// answers of HTTP/1.1. It imports no other package of rollcall, and neither cobra
+// responses of HTTP/1.1. It imports no other package of rollcall, and neither cobra
 // nor the SDK, because two programs are built on it:
 //
 //   - `rollcall bench` (package loadgen) drives a cluster that somebody else runs.
-//     It knows rollcall's contract, counts failures by their code, goes on after
+//     It knows rollcall's contract, counts failures by their code, continues after
 //     them, and checks what it is told: order, gaps, lost leases.
 //   - `make bench-peers` (the module internal/tools/peers) starts rollcall and its peers
 //     itself and compares them. It implements Client and Pipeline for each of them,
@@ -25,16 +25,16 @@ import (
 
 // Client is one connection to a system under test, with one request in flight.
 type Client interface {
-	SendRequest(ctx context.Context) error // sends the next request and waits for its answer
+	SendRequest(ctx context.Context) error // sends the next request and waits for its response
 	Close()
 }
 
-// Pipeline is one connection on which several requests may be in flight. Answers
+// Pipeline is one connection on which several requests may be in flight. Responses
 // come in the order of the requests. One goroutine sends while another receives.
 type Pipeline interface {
 	Send() error    // sends one request, or buffers it until Flush
 	Flush() error   // sends the buffered requests
-	Receive() error // reads one answer
+	Receive() error // reads one response
 	Close()
 }
 
@@ -44,9 +44,9 @@ type Load struct {
 	Duration    time.Duration // of the measurement; a warm-up of a fifth of it comes before
 	Depth       int           // requests in flight on each connection; pipelines only
 
-	// ProcessorTime returns the processor time that the servers have used since
+	// CPUTime returns the CPU time that the servers have used since
 	// they started. If it is nil, the measurement has none.
-	ProcessorTime func() (time.Duration, error)
+	CPUTime func() (time.Duration, error)
 }
 
 // warmUpPart is the part of a measurement's duration that the warm-up takes. In
@@ -55,10 +55,10 @@ const warmUpPart = 5
 
 // Measurement is the result of a load.
 type Measurement struct {
-	Requests      int64
-	Took          time.Duration
-	ProcessorTime time.Duration // of the servers during the measurement
-	Latency       *Histogram
+	Requests int64
+	Took     time.Duration
+	CPUTime  time.Duration // of the servers during the measurement
+	Latency  *Histogram
 }
 
 // MeasureClients opens the clients of a load and lets each send one request after
@@ -112,19 +112,19 @@ func measure[C interface{ Close() }](
 	if _, err := driveAll(load.Duration / warmUpPart); err != nil {
 		return Measurement{}, fmt.Errorf("warm up: %w", err)
 	}
-	if load.ProcessorTime == nil {
-		load.ProcessorTime = func() (time.Duration, error) { return 0, nil }
+	if load.CPUTime == nil {
+		load.CPUTime = func() (time.Duration, error) { return 0, nil }
 	}
-	before, err := load.ProcessorTime()
+	before, err := load.CPUTime()
 	if err != nil {
 		return Measurement{}, err
 	}
 	began := time.Now()
 	latency, err := driveAll(load.Duration)
 	took := time.Since(began)
-	after, err2 := load.ProcessorTime()
+	after, err2 := load.CPUTime()
 	return Measurement{
-		Requests: latency.TotalCount(), Took: took, ProcessorTime: after - before, Latency: latency,
+		Requests: latency.TotalCount(), Took: took, CPUTime: after - before, Latency: latency,
 	}, errors.Join(err, err2)
 }
 
@@ -167,8 +167,8 @@ func RunAll(ctx context.Context, n int, run func(ctx context.Context, i int) err
 }
 
 // SendPipelined sends requests for as long as more returns true, with at most depth
-// of them in flight, and returns when the last answer was read. The latency of a
-// request counts from its sending until its answer was read.
+// of them in flight, and returns when the last response was read. The latency of a
+// request counts from its sending until its response was read.
 func SendPipelined(ctx context.Context, c Pipeline, depth int, more func() bool, latency *Histogram) error {
 	slots := make(chan struct{}, depth) // holds one value for each request in flight
 	sent := make(chan time.Time, depth)
@@ -177,7 +177,7 @@ func SendPipelined(ctx context.Context, c Pipeline, depth int, more func() bool,
 			defer close(sent)
 			return sendRequests(ctx, c, more, slots, sent)
 		}
-		return receiveAnswers(c, slots, sent, latency)
+		return receiveResponses(c, slots, sent, latency)
 	})
 }
 
@@ -196,7 +196,7 @@ func sendRequests(ctx context.Context, c Pipeline, more func() bool, slots chan<
 }
 
 // waitForSlot takes a slot. If none is free, it flushes first, so that the requests
-// whose answers will free one are on their way.
+// whose responses will free one are on their way.
 func waitForSlot(ctx context.Context, c Pipeline, slots chan<- struct{}) error {
 	select {
 	case slots <- struct{}{}:
@@ -214,7 +214,7 @@ func waitForSlot(ctx context.Context, c Pipeline, slots chan<- struct{}) error {
 	}
 }
 
-func receiveAnswers(c Pipeline, slots <-chan struct{}, sent <-chan time.Time, latency *Histogram) error {
+func receiveResponses(c Pipeline, slots <-chan struct{}, sent <-chan time.Time, latency *Histogram) error {
 	for at := range sent {
 		if err := c.Receive(); err != nil {
 			return err

@@ -11,7 +11,7 @@ import (
 
 var errRefused = errors.New("refused")
 
-// fakeClient answers as its function does, and counts how often it is closed.
+// fakeClient responds as its function does, and counts how often it is closed.
 type fakeClient struct {
 	send   func(context.Context) error
 	closed *int
@@ -21,8 +21,8 @@ func (c fakeClient) SendRequest(ctx context.Context) error { return c.send(ctx) 
 
 func (c fakeClient) Close() { *c.closed++ }
 
-// answerAfter answers each request after d.
-func answerAfter(d time.Duration) func(context.Context) error {
+// respondAfter responds to each request after d.
+func respondAfter(d time.Duration) func(context.Context) error {
 	return func(context.Context) error {
 		time.Sleep(d) // in the time of the bubble
 		return nil
@@ -34,7 +34,7 @@ func TestWarmUpIsNotCounted(t *testing.T) {
 		closed := 0
 		load := Load{Connections: 4, Duration: time.Second}
 		got, err := MeasureClients(t.Context(), load, func(context.Context, int) (Client, error) {
-			return fakeClient{answerAfter(10 * time.Millisecond), &closed}, nil
+			return fakeClient{respondAfter(10 * time.Millisecond), &closed}, nil
 		})
 		if p50 := got.Latency.ValueAtPercentile(50); err != nil || got.Requests != 400 || got.Took != time.Second || p50 < 9_900 || p50 > 10_200 || closed != 4 {
 			t.Errorf("%d requests in %v, p50 %d µs, %d closed (%v)", got.Requests, got.Took, p50, closed, err)
@@ -42,17 +42,17 @@ func TestWarmUpIsNotCounted(t *testing.T) {
 	})
 }
 
-func TestProcessorTimeCoversTheMeasurement(t *testing.T) {
+func TestCPUTimeCoversTheMeasurement(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		closed := 0
-		load := Load{Connections: 4, Duration: time.Second, ProcessorTime: func() (time.Duration, error) {
+		load := Load{Connections: 4, Duration: time.Second, CPUTime: func() (time.Duration, error) {
 			return time.Duration(time.Now().UnixNano()), nil
 		}}
 		got, err := MeasureClients(t.Context(), load, func(context.Context, int) (Client, error) {
-			return fakeClient{answerAfter(time.Millisecond), &closed}, nil
+			return fakeClient{respondAfter(time.Millisecond), &closed}, nil
 		})
-		if err != nil || got.Requests != 4000 || got.ProcessorTime != got.Took {
-			t.Errorf("%d requests, processor time %v in %v (%v)", got.Requests, got.ProcessorTime, got.Took, err)
+		if err != nil || got.Requests != 4000 || got.CPUTime != got.Took {
+			t.Errorf("%d requests, CPU time %v in %v (%v)", got.Requests, got.CPUTime, got.Took, err)
 		}
 	})
 }
@@ -78,16 +78,16 @@ func TestMeasurementFailsWithAnyClient(t *testing.T) {
 	}
 }
 
-// fakePipeline answers in order, each request a millisecond after it was flushed.
+// fakePipeline responds in order, to each request a millisecond after it was flushed.
 type fakePipeline struct {
-	buffered int
-	answers  chan time.Time
-	inFlight atomic.Int64
-	most     int64 // requests that were in flight at once
-	broken   bool
+	buffered  int
+	responses chan time.Time
+	inFlight  atomic.Int64
+	most      int64 // requests that were in flight at once
+	broken    bool
 }
 
-func newFakePipeline() *fakePipeline { return &fakePipeline{answers: make(chan time.Time, 1000)} }
+func newFakePipeline() *fakePipeline { return &fakePipeline{responses: make(chan time.Time, 1000)} }
 
 func (p *fakePipeline) Send() error {
 	p.buffered++
@@ -97,13 +97,13 @@ func (p *fakePipeline) Send() error {
 
 func (p *fakePipeline) Flush() error {
 	for ; p.buffered > 0; p.buffered-- {
-		p.answers <- time.Now().Add(time.Millisecond)
+		p.responses <- time.Now().Add(time.Millisecond)
 	}
 	return nil
 }
 
 func (p *fakePipeline) Receive() error {
-	time.Sleep(time.Until(<-p.answers)) // in the time of the bubble
+	time.Sleep(time.Until(<-p.responses)) // in the time of the bubble
 	if p.broken {
 		return errRefused
 	}
@@ -119,7 +119,7 @@ func TestPipelineKeepsToItsDepth(t *testing.T) {
 			p, left, h := newFakePipeline(), 500, NewHistogram()
 			err := SendPipelined(t.Context(), p, depth, func() bool { left--; return left >= 0 }, h)
 			if err != nil || h.TotalCount() != 500 || p.most > int64(depth) || p.inFlight.Load() != 0 {
-				t.Errorf("depth %d: %d answers, %d at most in flight, %d left (%v)", depth, h.TotalCount(), p.most, p.inFlight.Load(), err)
+				t.Errorf("depth %d: %d responses, %d at most in flight, %d left (%v)", depth, h.TotalCount(), p.most, p.inFlight.Load(), err)
 			}
 		})
 	}

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// OwnCPUTime returns the processor time that this process has used, in user and
+// OwnCPUTime returns the CPU time that this process has used, in user and
 // system mode. It is -1 if the system does not report it.
 func OwnCPUTime() time.Duration {
 	var r unix.Rusage

@@ -12,7 +12,7 @@ import (
 // connection's goroutine until it has finished.
 type Tally struct {
 	Done   atomic.Int64 // operations that were acknowledged
-	Failed atomic.Int64 // operations that were refused, or that got no answer
+	Failed atomic.Int64 // operations that were refused, or that got no response
 	_      [112]byte    // keeps the counters of two connections out of one cache line and its neighbour
 
 	Requests       int64            // requests that were acknowledged; one request may carry many operations
@@ -97,7 +97,7 @@ func (s Schedule) Pace(number int, t *Tally) *Pace {
 // Pace tells one connection when to send its next request.
 //
 // Without a rate it is a closed loop: a request is due as soon as the previous one
-// was answered. With a rate it is an open loop: the requests of all connections
+// got its response. With a rate it is an open loop: the requests of all connections
 // together are due at fixed times, which the connections take in turn, and a
 // connection that is behind sends at once. Latency then counts from the time at
 // which a request was due. So a slow cluster cannot hide the requests that it kept
@@ -121,7 +121,10 @@ func (p *Pace) Due() time.Time {
 // HasEnded says that the connection sends nothing more, because the schedule is
 // over at now or because ctx ended.
 func (p *Pace) HasEnded(ctx context.Context, now time.Time) bool {
-	return p.IsOver(now) || p.IsOpenLoop() && p.IsOver(p.Due()) || ctx.Err() != nil
+	if p.IsOver(now) || ctx.Err() != nil {
+		return true
+	}
+	return p.IsOpenLoop() && p.IsOver(p.Due())
 }
 
 // WaitForNext waits until the next request is due, and returns the time from which

@@ -28,7 +28,8 @@ var notInKey = regexp.MustCompile(`[^A-Za-z0-9._~:@+|='#-]+`)
 
 // Check returns an error if name cannot be the name of a lock.
 func Check(name string) error {
-	if name == "" || len(name) > maxName || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) {
+	isText := utf8.ValidString(name) && !strings.ContainsFunc(name, unicode.IsControl)
+	if name == "" || len(name) > maxName || !isText {
 		return fmt.Errorf("lock name %.100q: %s", name, Rule)
 	}
 	return nil
@@ -36,16 +37,21 @@ func Check(name string) error {
 
 // IsFreeText reports whether a name cannot be an id, and therefore not a machine or a node either.
 func IsFreeText(name string) bool {
-	return notInKey.MatchString(name) || len(name) > maxID || name == "." || name == ".."
+	return notInKey.MatchString(name) || len(name) > maxID || isDotSegment(name)
 }
+
+// isDotSegment reports whether the path of a URL would lose a name.
+func isDotSegment(name string) bool { return name == "." || name == ".." }
 
 // Key returns the key of a name. A name that fits into an id is its own key. A name that fails
 // Check is returned unchanged too, and the cluster refuses it.
 func Key(name string) string {
 	readable := notInKey.ReplaceAllLiteralString(name, "_")
-	if readable == name && len(name) <= maxKey && name != "." && name != ".." || Check(name) != nil {
+	fits := readable == name && len(name) <= maxKey && !isDotSegment(name)
+	if fits || Check(name) != nil {
 		return name
 	}
+
 	sum := sha256.Sum256([]byte(name))
 	suffix := fmt.Sprintf("~%x", sum[:8])
 	return readable[:min(len(readable), maxKey-len(suffix))] + suffix

@@ -12,11 +12,11 @@ import (
 
 // httpConn is one keep-alive connection of HTTP/1.1. Like the connections of
 // `rollcall bench`, it costs little beside the servers under test: a request is bytes,
-// and driver.AnswerReader reads the answers. It belongs to one goroutine.
+// and driver.ResponseReader reads the answers. It belongs to one goroutine.
 type httpConn struct {
 	host    string
 	conn    net.Conn
-	answers driver.AnswerReader
+	answers driver.ResponseReader
 	request []byte // reused
 }
 
@@ -25,7 +25,7 @@ func dialHTTP(ctx context.Context, host string) (*httpConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &httpConn{host: host, conn: conn, answers: driver.AnswerReader{In: bufio.NewReaderSize(conn, 4<<10)}}, nil
+	return &httpConn{host: host, conn: conn, answers: driver.ResponseReader{In: bufio.NewReaderSize(conn, 4<<10)}}, nil
 }
 
 // Close closes the connection.
@@ -47,7 +47,7 @@ func (c *httpConn) exchange(request []byte) ([]byte, error) {
 	if _, err := c.conn.Write(request); err != nil {
 		return nil, err
 	}
-	status, body, _, err := c.answers.ReadAnswer()
+	status, body, _, err := c.answers.ReadResponse()
 	if err != nil {
 		return nil, err
 	}

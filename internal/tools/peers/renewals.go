@@ -79,7 +79,7 @@ func measureEtcdPipelines(ctx context.Context, b *bench, e *etcd) (sample, error
 		return nil, err
 	}
 	return rateSample(driver.MeasurePipelines(ctx, driver.Load{
-		Connections: b.size.pipelines, Duration: b.duration, Depth: b.size.depth, ProcessorTime: cpuTimeOf(e),
+		Connections: b.size.pipelines, Duration: b.duration, Depth: b.size.depth, CPUTime: cpuTimeOf(e),
 	}, openNth))
 }
 
@@ -101,7 +101,7 @@ func measureBursts[S system](ctx context.Context, b *bench, s S, connections, de
 	if err != nil {
 		return nil, err
 	}
-	m, err := driver.MeasureClients(ctx, driver.Load{Connections: connections, Duration: b.duration, ProcessorTime: cpuTimeOf(s)}, openNth)
+	m, err := driver.MeasureClients(ctx, driver.Load{Connections: connections, Duration: b.duration, CPUTime: cpuTimeOf(s)}, openNth)
 	m.Requests *= int64(depth)
 	return rateSample(m, err)
 }

@@ -206,7 +206,7 @@ const longTTL = 10 * time.Minute
 // client sends as soon as it has its response.
 func (b *bench) measureClients(ctx context.Context, s server, clients int, open clientOpener) (sample, error) {
 	return rateSample(driver.MeasureClients(ctx, driver.Load{
-		Connections: clients, Duration: b.duration, ProcessorTime: cpuTimeOf(s),
+		Connections: clients, Duration: b.duration, CPUTime: cpuTimeOf(s),
 	}, open))
 }
 

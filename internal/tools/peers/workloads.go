@@ -118,7 +118,7 @@ func rateSample(m driver.Measurement, err error) (sample, error) {
 		return nil, err
 	}
 	done := float64(m.Requests)
-	return sample{done / m.Took.Seconds(), percentile(m.Latency, 50), percentile(m.Latency, 99), float64(m.ProcessorTime.Microseconds()) / max(done, 1)}, nil
+	return sample{done / m.Took.Seconds(), percentile(m.Latency, 50), percentile(m.Latency, 99), float64(m.CPUTime.Microseconds()) / max(done, 1)}, nil
 }
 
 // percentile returns a percentile of latencies in milliseconds.

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestAnswersAreRead(t *testing.T) {
+func TestResponsesAreRead(t *testing.T) {
 	for name, test := range map[string]struct {
 		wire     string
 		status   int
@@ -28,21 +28,21 @@ func TestAnswersAreRead(t *testing.T) {
 		"fields of length": {"HTTP/1.1 200 OK\r\nX-Request-Idx: 10\r\nTransfer-Encodinh: chunked\r\nContent-Length: 1\r\n\r\nx", 200, "x", true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			// The second answer shows that the reader consumed exactly the first.
+			// The second response shows that the reader consumed exactly the first.
 			in := test.wire + "HTTP/1.1 299 Next\r\nContent-Length: 0\r\n\r\n"
-			r := AnswerReader{In: bufio.NewReader(strings.NewReader(in))}
-			status, body, reusable, err := r.ReadAnswer()
+			r := ResponseReader{In: bufio.NewReader(strings.NewReader(in))}
+			status, body, reusable, err := r.ReadResponse()
 			if err != nil || status != test.status || string(body) != test.body || reusable != test.reusable {
 				t.Fatalf("got %d %q reusable=%v, %v", status, body, reusable, err)
 			}
-			if status, _, _, err := r.ReadAnswer(); err != nil || status != 299 {
-				t.Fatalf("the answer behind: %d, %v", status, err)
+			if status, _, _, err := r.ReadResponse(); err != nil || status != 299 {
+				t.Fatalf("the next response: %d, %v", status, err)
 			}
 		})
 	}
 }
 
-func TestMalformedAnswersAreRefused(t *testing.T) {
+func TestMalformedResponsesAreRefused(t *testing.T) {
 	for name, test := range map[string]struct {
 		wire string
 		want error
@@ -61,21 +61,21 @@ func TestMalformedAnswersAreRefused(t *testing.T) {
 		"chunks beyond all":  {"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n7fffffff\r\n", ErrTooLong},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := AnswerReader{In: bufio.NewReader(strings.NewReader(test.wire))}
-			if _, _, _, err := r.ReadAnswer(); !errors.Is(err, test.want) {
+			r := ResponseReader{In: bufio.NewReader(strings.NewReader(test.wire))}
+			if _, _, _, err := r.ReadResponse(); !errors.Is(err, test.want) {
 				t.Fatalf("got %v, want %v", err, test.want)
 			}
 		})
 	}
 }
 
-func FuzzAnswerReader(f *testing.F) {
+func FuzzResponseReader(f *testing.F) {
 	f.Add([]byte("HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nabc"))
 	f.Add([]byte("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		r := AnswerReader{In: bufio.NewReader(bytes.NewReader(in))}
+		r := ResponseReader{In: bufio.NewReader(bytes.NewReader(in))}
 		for {
-			status, body, _, err := r.ReadAnswer()
+			status, body, _, err := r.ReadResponse()
 			if err != nil {
 				return
 			}

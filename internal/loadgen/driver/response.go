@@ -10,41 +10,41 @@ import (
 	"strconv"
 )
 
-// MaxBody is the size limit for the body of one answer, in bytes. The longest answer
+// MaxBody is the size limit for the body of one response, in bytes. The longest response
 // to expect, to a batch whose heartbeats were all refused, has about 700 kB.
 const MaxBody = 8 << 20
 
 var (
-	// ErrMalformed says that an answer is not HTTP/1.1 as this package reads it.
+	// ErrMalformed says that a response is not HTTP/1.1 as this package reads it.
 	ErrMalformed = errors.New("malformed HTTP response")
-	// ErrTooLong says that a line or a body of an answer exceeds its limit.
+	// ErrTooLong says that a line or a body of a response exceeds its limit.
 	ErrTooLong = errors.New("HTTP response is too long")
 )
 
-// AnswerReader reads the answers of HTTP/1.1 (RFC 9112) from one connection. The
+// ResponseReader reads the responses of HTTP/1.1 (RFC 9112) from one connection. The
 // driver shares its machine with the servers under test more often than not, so this
-// reader allocates nothing for an answer, and net/http would. It reads the status, the
+// reader allocates nothing for a response, and net/http would. It reads the status, the
 // body, whether the connection may be used again, and the ETag, and skips all else.
-type AnswerReader struct {
+type ResponseReader struct {
 	In   *bufio.Reader
-	Body []byte // of the last answer; the next answer overwrites it
+	Body []byte // of the last response; the next response overwrites it
 
 	KeepETag bool
-	ETag     []byte // of the last answer that had one, if KeepETag is set; reused
+	ETag     []byte // of the last response that had one, if KeepETag is set; reused
 }
 
-// Head holds the start line of an answer and the fields that say where its body ends.
+// Head holds the start line of a response and the fields that say where its body ends.
 type Head struct {
 	Status  int
-	Length  int // of the body in bytes; -1: the answer has no Content-Length
+	Length  int // of the body in bytes; -1: the response has no Content-Length
 	Chunked bool
-	closing bool // the server closes the connection after this answer
+	closing bool // the server closes the connection after this response
 }
 
-// ReadAnswer reads one answer. Its body is valid until the next call.
-func (r *AnswerReader) ReadAnswer() (status int, body []byte, reusable bool, err error) {
+// ReadResponse reads one response. Its body is valid until the next call.
+func (r *ResponseReader) ReadResponse() (status int, body []byte, reusable bool, err error) {
 	h, err := r.ReadHead()
-	for err == nil && h.Status < 200 { // an interim answer has no body
+	for err == nil && h.Status < 200 { // an interim response has no body
 		h, err = r.ReadHead()
 	}
 	if err != nil {
@@ -56,8 +56,8 @@ func (r *AnswerReader) ReadAnswer() (status int, body []byte, reusable bool, err
 	return h.Status, r.Body, !h.closing, nil
 }
 
-// ReadHead reads the start line and the fields of an answer.
-func (r *AnswerReader) ReadHead() (Head, error) {
+// ReadHead reads the start line and the fields of a response.
+func (r *ResponseReader) ReadHead() (Head, error) {
 	line, err := r.readLine()
 	if err != nil {
 		return Head{}, err
@@ -82,7 +82,7 @@ func (r *AnswerReader) ReadHead() (Head, error) {
 
 // readLine returns the next line without its end. The line is valid until the next
 // read.
-func (r *AnswerReader) readLine() ([]byte, error) {
+func (r *ResponseReader) readLine() ([]byte, error) {
 	line, err := r.In.ReadSlice('\n')
 	if err != nil {
 		if errors.Is(err, bufio.ErrBufferFull) {
@@ -94,7 +94,7 @@ func (r *AnswerReader) readLine() ([]byte, error) {
 }
 
 // parseStatusLine reads a line like "HTTP/1.1 200 OK". A server that speaks HTTP/1.0
-// closes the connection after its answer.
+// closes the connection after its response.
 func parseStatusLine(line []byte) (status int, closing bool, err error) {
 	if len(line) < 12 || !bytes.HasPrefix(line, []byte("HTTP/1.")) || line[8] != ' ' {
 		return 0, false, fmt.Errorf("%w: status line %q", ErrMalformed, line)
@@ -110,7 +110,7 @@ func parseStatusLine(line []byte) (status int, closing bool, err error) {
 
 // readField notes a field that says where the body ends or whether the connection does,
 // and the ETag.
-func (r *AnswerReader) readField(h *Head, line []byte) error {
+func (r *ResponseReader) readField(h *Head, line []byte) error {
 	name, value, ok := bytes.Cut(line, []byte(":"))
 	if !ok {
 		return fmt.Errorf("%w: field %q", ErrMalformed, line)
@@ -141,8 +141,8 @@ func (r *AnswerReader) readField(h *Head, line []byte) error {
 	return nil
 }
 
-// ReadBody reads the body of an answer into r.Body.
-func (r *AnswerReader) ReadBody(h Head) error {
+// ReadBody reads the body of a response into r.Body.
+func (r *ResponseReader) ReadBody(h Head) error {
 	r.Body = r.Body[:0]
 	switch {
 	case h.Status == 204 || h.Status == 304:
@@ -157,7 +157,7 @@ func (r *AnswerReader) ReadBody(h Head) error {
 }
 
 // readMore appends n bytes to the body.
-func (r *AnswerReader) readMore(n int) error {
+func (r *ResponseReader) readMore(n int) error {
 	have := len(r.Body)
 	if n > MaxBody-have {
 		return ErrTooLong
@@ -168,7 +168,7 @@ func (r *AnswerReader) readMore(n int) error {
 }
 
 // readChunks reads a chunked body (RFC 9112, section 7.1) with its trailer.
-func (r *AnswerReader) readChunks() error {
+func (r *ResponseReader) readChunks() error {
 	for {
 		size, err := r.chunkSize()
 		if err != nil {
@@ -186,7 +186,7 @@ func (r *AnswerReader) readChunks() error {
 	}
 }
 
-func (r *AnswerReader) chunkSize() (int, error) {
+func (r *ResponseReader) chunkSize() (int, error) {
 	line, err := r.readLine()
 	if err != nil {
 		return 0, err
@@ -199,7 +199,7 @@ func (r *AnswerReader) chunkSize() (int, error) {
 	return int(size), nil
 }
 
-func (r *AnswerReader) skipTrailer() error {
+func (r *ResponseReader) skipTrailer() error {
 	for {
 		line, err := r.readLine()
 		if err != nil || len(line) == 0 {

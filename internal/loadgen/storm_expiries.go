@@ -13,13 +13,13 @@ import (
 	"github.com/rollcall/rollcall/internal/loadgen/driver"
 )
 
-// burials records when each lease had to be buried, and when the watch reported its
-// burial. It needs five bytes for each lease.
-type burials struct {
+// expiries records when each lease had to expire, and when the watch reported its
+// expiry. It needs five bytes for each lease.
+type expiries struct {
 	key    []byte // the text before the number of a lease in an event
 	silent int    // the leases with smaller numbers fall silent
 	ttl    time.Duration
-	all    chan struct{} // closed when every silent lease is buried or held
+	all    chan struct{} // closed when every silent lease has expired or is held
 
 	lastRenewed atomic.Int64 // silent leases that were renewed for the last time, or whose last renewal was refused
 
@@ -29,8 +29,8 @@ type burials struct {
 	outcomes []outcome   // by number of the lease
 	span     lastRenewal // from the first sending of a last renewal to the last response
 
-	buried, held, early, liveDied int64
-	refused                       int64 // silent leases whose last renewal was refused
+	expired, held, early, liveDied int64
+	refused                        int64 // silent leases whose last renewal was refused
 
 	firstKnown, lastKnown time.Time
 	diedAt                map[int]time.Time // when the end of each renewed lease was reported
@@ -38,8 +38,8 @@ type burials struct {
 	late, least, overdue *driver.Histogram
 }
 
-// lastRenewal holds the times at which a batch of last renewals was sent and answered.
-type lastRenewal struct{ sent, answered time.Time }
+// lastRenewal holds the times at which a batch of last renewals was sent and got its response.
+type lastRenewal struct{ sent, responded time.Time }
 
 // outcome says what happened to a lease.
 type outcome uint8
@@ -50,8 +50,8 @@ const (
 	dead
 )
 
-func newBurials(prefix string, leases, silent int, ttl time.Duration) *burials {
-	return &burials{
+func newExpiries(prefix string, leases, silent int, ttl time.Duration) *expiries {
+	return &expiries{
 		key: []byte(`"id":"` + prefix), silent: silent, ttl: ttl, all: make(chan struct{}),
 		lastOf: slices.Repeat([]int32{-1}, silent), outcomes: make([]outcome, leases), diedAt: map[int]time.Time{},
 		late: driver.NewHistogram(), least: driver.NewHistogram(), overdue: driver.NewHistogram(),
@@ -59,17 +59,17 @@ func newBurials(prefix string, leases, silent int, ttl time.Duration) *burials {
 }
 
 // noteLastRenewals records the last renewals of a batch. A lease whose renewal was
-// refused had ended before, so it is unknown when it had to be buried.
-func (b *burials) noteLastRenewals(batch []lease, rejected map[uint64]wire.Code, sent, answered time.Time) {
+// refused had ended before, so it is unknown when it had to expire.
+func (b *expiries) noteLastRenewals(batch []lease, rejected map[uint64]wire.Code, sent, responded time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.last) == 0 || sent.Before(b.span.sent) {
 		b.span.sent = sent
 	}
-	if answered.After(b.span.answered) {
-		b.span.answered = answered
+	if responded.After(b.span.responded) {
+		b.span.responded = responded
 	}
-	b.last = append(b.last, lastRenewal{sent, answered})
+	b.last = append(b.last, lastRenewal{sent, responded})
 	for i := range batch {
 		if _, ok := rejected[batch[i].epoch]; ok {
 			b.refused++
@@ -80,18 +80,18 @@ func (b *burials) noteLastRenewals(batch []lease, rejected map[uint64]wire.Code,
 	b.lastRenewed.Add(int64(len(batch)))
 }
 
-// buriedCount returns how many silent leases are buried.
-func (b *burials) buriedCount() int64 {
+// expiredCount returns how many silent leases have expired.
+func (b *expiries) expiredCount() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.buried
+	return b.expired
 }
 
-// dueTimes returns when the first burial is due, and when all are.
-func (b *burials) dueTimes() (first, last time.Time) {
+// dueTimes returns when the first expiry is due, and when all are.
+func (b *expiries) dueTimes() (first, last time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return cmp.Or(b.span.sent, time.Now()).Add(b.ttl), cmp.Or(b.span.answered, time.Now()).Add(b.ttl)
+	return cmp.Or(b.span.sent, time.Now()).Add(b.ttl), cmp.Or(b.span.responded, time.Now()).Add(b.ttl)
 }
 
 var (
@@ -103,8 +103,8 @@ var (
 
 // handleEvent handles an event of the watch. It searches for the text of the members.
 // That is safe, because no name or number of this driver looks like one, and decoding
-// an event would cost more than the burial itself.
-func (b *burials) handleEvent(_ uint64, data []byte, at time.Time) {
+// an event would cost more than the expiry itself.
+func (b *expiries) handleEvent(_ uint64, data []byte, at time.Time) {
 	n, ok := numberAfter(data, b.key)
 	if !ok || n >= uint64(len(b.outcomes)) {
 		return
@@ -113,7 +113,7 @@ func (b *burials) handleEvent(_ uint64, data []byte, at time.Time) {
 	defer b.mu.Unlock()
 	switch {
 	case bytes.Contains(data, typeExpired):
-		b.noteBurial(int(n), data, at)
+		b.noteExpiry(int(n), data, at)
 	case bytes.Contains(data, typeHeld) && b.outcomes[n] == alive && int(n) < b.silent:
 		b.outcomes[n] = held
 		b.held++
@@ -130,8 +130,8 @@ func numberAfter(data, key []byte) (n uint64, ok bool) {
 	return leadingNumber(rest)
 }
 
-// noteBurial records a reported burial. b.mu is held.
-func (b *burials) noteBurial(n int, data []byte, at time.Time) {
+// noteExpiry records a reported expiry. b.mu is held.
+func (b *expiries) noteExpiry(n int, data []byte, at time.Time) {
 	before := b.outcomes[n]
 	if before == dead {
 		return
@@ -145,16 +145,16 @@ func (b *burials) noteBurial(n int, data []byte, at time.Time) {
 		b.diedAt[n] = at
 		return
 	}
-	b.buried++
+	b.expired++
 	b.closeIfSettled()
 	b.firstKnown = cmp.Or(b.firstKnown, at)
 	b.lastKnown = at
 	b.noteLateness(b.lastOf[n], data, at)
 }
 
-// noteLateness records how late a burial was. It does nothing if the time of the last
+// noteLateness records how late an expiry was. It does nothing if the time of the last
 // renewal is unknown. b.mu is held.
-func (b *burials) noteLateness(last int32, data []byte, at time.Time) {
+func (b *expiries) noteLateness(last int32, data []byte, at time.Time) {
 	if last < 0 {
 		return
 	}
@@ -163,22 +163,22 @@ func (b *burials) noteLateness(last int32, data []byte, at time.Time) {
 		return
 	}
 	driver.Record(b.late, at.Sub(b.last[last].sent.Add(b.ttl)))
-	driver.Record(b.least, at.Sub(b.last[last].answered.Add(b.ttl)))
+	driver.Record(b.least, at.Sub(b.last[last].responded.Add(b.ttl)))
 	if ms, ok := numberAfter(data, keyOverdue); ok {
 		driver.Record(b.overdue, time.Duration(ms)*time.Millisecond)
 	}
 }
 
-// closeIfSettled closes b.all when every silent lease is buried or held. b.mu is held.
-func (b *burials) closeIfSettled() {
-	if b.buried+b.held >= int64(b.silent) && !notify.Closed(b.all) {
+// closeIfSettled closes b.all when every silent lease has expired or is held. b.mu is held.
+func (b *expiries) closeIfSettled() {
+	if b.expired+b.held >= int64(b.silent) && !notify.Closed(b.all) {
 		close(b.all)
 	}
 }
 
 // countLate counts the expired leases that had not been renewed within their TTL. It does
 // not rely on refused renewals, because after a stall the storm may end before the next one.
-func (b *burials) countLate(leases []lease) (n int64) {
+func (b *expiries) countLate(leases []lease) (n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i := range leases {
@@ -190,9 +190,9 @@ func (b *burials) countLate(leases []lease) (n int64) {
 	return n
 }
 
-// forgetBuried marks the buried leases as not granted, so that nobody tries to end
+// forgetExpired marks the expired leases as not granted, so that nobody tries to end
 // them.
-func (b *burials) forgetBuried(leases []lease) {
+func (b *expiries) forgetExpired(leases []lease) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i := range leases {
@@ -203,17 +203,22 @@ func (b *burials) forgetBuried(leases []lease) {
 }
 
 // fillResult copies the figures into a result.
-func (b *burials) fillResult(out *StormResult) {
+func (b *expiries) fillResult(out *StormResult) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	out.Buried, out.Held, out.Early, out.LiveDied = b.buried, b.held, b.early, b.liveDied
+	out.Expired = b.expired
+	out.Held = b.held
+	out.Early = b.early
+	out.LiveDied = b.liveDied
 	out.Refused = b.refused
-	out.Unburied = int64(b.silent) - b.buried - b.held
-	out.Late, out.LateLeast, out.Overdue = driver.LatencyOf(b.late), driver.LatencyOf(b.least), driver.LatencyOf(b.overdue)
-	out.SilenceMS = inMS(b.span.answered.Sub(b.span.sent))
-	if b.buried > 0 {
+	out.Unexpired = int64(b.silent) - b.expired - b.held
+	out.Late = driver.LatencyOf(b.late)
+	out.LateLeast = driver.LatencyOf(b.least)
+	out.Overdue = driver.LatencyOf(b.overdue)
+	out.SilenceMS = inMS(b.span.responded.Sub(b.span.sent))
+	if b.expired > 0 {
 		out.SpreadMS = inMS(b.lastKnown.Sub(b.firstKnown))
-		out.Seconds = b.lastKnown.Sub(b.span.answered).Seconds()
+		out.Seconds = b.lastKnown.Sub(b.span.responded).Seconds()
 	}
 }
 

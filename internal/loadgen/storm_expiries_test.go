@@ -8,11 +8,11 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// feedBurials feeds events to burials of three silent leases and a living one. Their
-// last renewals were sent at the start and answered 10 ms later.
-func feedBurials(t *testing.T, events ...string) (*burials, *StormResult) {
+// feedExpiries feeds events to expiries of three silent leases and a living one. Their
+// last renewals were sent at the start and got their response 10 ms later.
+func feedExpiries(t *testing.T, events ...string) (*expiries, *StormResult) {
 	t.Helper()
-	b := newBurials("b-", 4, 3, time.Second)
+	b := newExpiries("b-", 4, 3, time.Second)
 	start := time.Now()
 	batch := []lease{{id: "b-0", number: 0}, {id: "b-1", number: 1}, {id: "b-2", number: 2}}
 	b.noteLastRenewals(batch, nil, start, start.Add(10*time.Millisecond))
@@ -33,7 +33,7 @@ func feedBurials(t *testing.T, events ...string) (*burials, *StormResult) {
 	return b, &out
 }
 
-func isDone(b *burials) bool {
+func isDone(b *expiries) bool {
 	select {
 	case <-b.all:
 		return true
@@ -42,9 +42,9 @@ func isDone(b *burials) bool {
 	}
 }
 
-func TestBurialsOfTheSilent(t *testing.T) {
-	b, got := feedBurials(t, "2 expired 1100", "0 expired 1200", "0 expired 1300", "1 expired 1400")
-	if got.Buried != 3 || got.Unburied+got.Early+got.LiveDied+got.Held != 0 || !isDone(b) {
+func TestExpiriesOfSilentLeases(t *testing.T) {
+	b, got := feedExpiries(t, "2 expired 1100", "0 expired 1200", "0 expired 1300", "1 expired 1400")
+	if got.Expired != 3 || got.Unexpired+got.Early+got.LiveDied+got.Held != 0 || !isDone(b) {
 		t.Errorf("got %+v", got)
 	}
 	if got.SpreadMS != 300 || got.SilenceMS != 10 || got.Seconds < 1.389 || got.Seconds > 1.391 {
@@ -56,60 +56,60 @@ func TestBurialsOfTheSilent(t *testing.T) {
 	}
 }
 
-func TestWrongBurialsAreReported(t *testing.T) {
-	b, got := feedBurials(t, "2 expired 999", "3 expired 1500")
-	if got.Early != 1 || got.LiveDied != 1 || got.Buried != 1 || got.Unburied != 2 || isDone(b) || got.Failed() == nil {
+func TestWrongExpiriesAreReported(t *testing.T) {
+	b, got := feedExpiries(t, "2 expired 999", "3 expired 1500")
+	if got.Early != 1 || got.LiveDied != 1 || got.Expired != 1 || got.Unexpired != 2 || isDone(b) || got.Failed() == nil {
 		t.Errorf("got %+v", got)
 	}
 }
 
-func TestBurialsBeforeTheLastRenewal(t *testing.T) {
-	b := newBurials("b-", 2, 2, time.Second)
+func TestExpiriesBeforeTheLastRenewal(t *testing.T) {
+	b := newExpiries("b-", 2, 2, time.Second)
 	b.handleEvent(0, []byte(`{"type":"expired","id":"b-1"}`), time.Now())
 	var got StormResult
 	b.fillResult(&got)
-	if got.Early != 0 || got.Buried != 1 {
+	if got.Early != 0 || got.Expired != 1 {
 		t.Errorf("got %+v", got)
 	}
 }
 
-func TestBurialOfARefusedRenewalIsNotEarly(t *testing.T) {
-	b := newBurials("b-", 2, 2, time.Second)
+func TestExpiryAfterARefusedRenewalIsNotEarly(t *testing.T) {
+	b := newExpiries("b-", 2, 2, time.Second)
 	now := time.Now()
 	b.noteLastRenewals([]lease{{number: 0, epoch: 5}, {number: 1, epoch: 6}}, map[uint64]wire.Code{6: wire.CodeLeaseEnded}, now, now)
 	b.handleEvent(0, []byte(`{"type":"expired","id":"b-1"}`), now)
 	var got StormResult
 	b.fillResult(&got)
-	if got.Early != 0 || got.Refused != 1 || got.Buried != 1 || got.Late.Max != 0 || got.Failed() == nil {
+	if got.Early != 0 || got.Refused != 1 || got.Expired != 1 || got.Late.Max != 0 || got.Failed() == nil {
 		t.Errorf("got %+v", got)
 	}
 }
 
-func TestHeldLeasesAreNotUnburied(t *testing.T) {
-	b, got := feedBurials(t, "0 held 1100", "1 expired 1100", "2 held 1200", "2 held 1200", "3 held 1300")
-	if got.Held != 2 || got.Buried != 1 || got.Unburied != 0 || !isDone(b) || got.Failed() != nil {
+func TestHeldLeasesDoNotCountAsUnexpired(t *testing.T) {
+	b, got := feedExpiries(t, "0 held 1100", "1 expired 1100", "2 held 1200", "2 held 1200", "3 held 1300")
+	if got.Held != 2 || got.Expired != 1 || got.Unexpired != 0 || !isDone(b) || got.Failed() != nil {
 		t.Errorf("got %+v", got)
 	}
-	_, got = feedBurials(t, "0 held 1100", "0 released 1200", "1 held 1100", "1 expired 1300")
-	if got.Held != 0 || got.Buried != 1 || got.Unburied != 2 {
+	_, got = feedExpiries(t, "0 held 1100", "0 released 1200", "1 held 1100", "1 expired 1300")
+	if got.Held != 0 || got.Expired != 1 || got.Unexpired != 2 {
 		t.Errorf("released: got %+v", got)
 	}
 }
 
-func TestBurialsOfOthersDoNotCount(t *testing.T) {
-	b, got := feedBurials(t, "7 expired 1100", "0 registered 1100")
+func TestExpiriesOfOtherLeasesDoNotCount(t *testing.T) {
+	b, got := feedExpiries(t, "7 expired 1100", "0 registered 1100")
 	b.handleEvent(0, []byte(`{"type":"expired","id":"c-0"}`), time.Now())
 	b.handleEvent(0, []byte(`{"type":"expired","id":"b-"}`), time.Now())
 	b.handleEvent(0, nil, time.Now())
-	if b.buriedCount() != 0 || got.Unburied != 3 {
+	if b.expiredCount() != 0 || got.Unexpired != 3 {
 		t.Errorf("got %+v", got)
 	}
 }
 
-func TestBuriedLeasesAreNotEndedAgain(t *testing.T) {
-	b, _ := feedBurials(t, "1 expired 1100")
+func TestExpiredLeasesAreNotEndedAgain(t *testing.T) {
+	b, _ := feedExpiries(t, "1 expired 1100")
 	leases := []lease{{number: 0, epoch: 5}, {number: 1, epoch: 6}}
-	b.forgetBuried(leases)
+	b.forgetExpired(leases)
 	if leases[0].epoch != 5 || leases[1].epoch != 0 {
 		t.Errorf("got %+v", leases)
 	}
