@@ -114,7 +114,7 @@ test-all: ## before a commit: all tests that need only Go
 .PHONY: lint
 lint: lint-go ## golangci-lint, actionlint, and shellcheck if installed
 	@if command -v shellcheck >/dev/null; then \
-		set -x; shellcheck --severity warning --external-sources --source-path SCRIPTDIR .ci/* deploy/*.sh deploy/package/*.sh internal/tools/scripts/*.sh clientsdk/python/*.sh \
+		set -x; shellcheck --severity warning --external-sources --source-path SCRIPTDIR .ci/* deploy/*.sh deploy/package/*.sh tests/bench/*.sh clientsdk/python/*.sh \
 			internal/tools/kubernetes/* tests/kubernetes/testdata/*.sh tests/e2e/testdata/*/*.sh; \
 	else \
 		echo 'shellcheck is not installed: the shell scripts were not checked'; test -z "$$CI"; \
@@ -206,15 +206,15 @@ incident-model: ## incidents, messages, metrics and the overview against a model
 
 .PHONY: virtual
 virtual: dist/node.test ## whole nodes under faults for HOURS of virtual time, then DRAWS actions of an operator, each with a fault; checks the histories for linearizability
-	TMPDIR=$(SCRATCH) .ci/virtual dist/node.test TestVirtualHours $$((($(HOURS) + 1) / 2))
-	TMPDIR=$(SCRATCH) .ci/virtual dist/node.test TestRoutineUnderFaults $$((($(DRAWS) + 19) / 20))
-	TMPDIR=$(SCRATCH) .ci/virtual dist/node.test TestVotesOfAbsentNodesUnderFaults $$((($(DRAWS) + 79) / 80))
+	TMPDIR=$(SCRATCH) internal/node/virtual.sh dist/node.test TestVirtualHours $$((($(HOURS) + 1) / 2))
+	TMPDIR=$(SCRATCH) internal/node/virtual.sh dist/node.test TestRoutineUnderFaults $$((($(DRAWS) + 19) / 20))
+	TMPDIR=$(SCRATCH) internal/node/virtual.sh dist/node.test TestVotesOfAbsentNodesUnderFaults $$((($(DRAWS) + 79) / 80))
 
 .PHONY: conditions
 conditions: conditions-virtual ## default settings across regions, on slow disks and under pauses: in virtual time, from SEED and with QUIET (1h) without faults; then real processes
 	$(GO) test -tags e2e -count 1 -parallel $(E2EJOBS) -timeout 20m -run '^TestConditions' ./tests/e2e
 
-# One process for each half of the matrix is faster than one for both, see .ci/virtual.
+# One process for each half of the matrix is faster than one for both, see internal/node/virtual.sh.
 .PHONY: conditions-virtual
 conditions-virtual: dist/node.test ## the part of conditions that runs in virtual time
 	printf '%s\n' true false | TMPDIR=$(SCRATCH) GOGC=400 GOMAXPROCS=1 xargs -P 2 -I PAUSES dist/node.test -test.timeout 2h $(TESTFLAGS) \
@@ -423,11 +423,11 @@ torture: build ## the other platforms, and the long runs of what .ci/run keeps s
 
 .PHONY: bench
 bench: build ## heartbeats per second, on three processes on this machine (docs/internals/benchmarks.md)
-	internal/tools/scripts/bench.sh
+	tests/bench/bench.sh
 
 .PHONY: bench-secured
 bench-secured: build ## heartbeats without and with TLS and tokens, in turns; ROUNDS=, DURATION=
-	internal/tools/scripts/bench-secured.sh
+	tests/bench/bench-secured.sh
 
 # The server of each peer, and those that a run needs: Centrifugo needs Redis, and ROUNDS=0 none.
 server_etcd       := dist/etcd-$(ETCD)/etcd
@@ -463,7 +463,7 @@ bench-leases: ## 10,000 leases in one Go client: CPU against a Gateway, memory, 
 
 .PHONY: bench-presence
 bench-presence: build ## 1,500 and 15,000 people who follow each other, and the highest rate of arrivals; PEOPLE=, DURATION=, PORTS=; six minutes
-	internal/tools/scripts/presence.sh
+	tests/bench/bench-presence.sh
 
 .PHONY: bench-people
 bench-people: build $(JS_DIR)/node_modules ## bytes and delay of a room's people in the JavaScript client, also on a thin link; a minute
@@ -475,11 +475,11 @@ bench-thinlink: build $(JS_DIR)/node_modules ## how long a backlog takes to each
 
 .PHONY: bench-million
 bench-million: build ## a million leases: memory, restart, and a tenth of them expiring at once; ten minutes
-	internal/tools/scripts/million.sh
+	tests/bench/bench-million.sh
 
 .PHONY: bench-expiry
 bench-expiry: build ## that mass expiry, in turn with the older program BASELINE=; ROUNDS=, LEASES=, PORTS=; ten minutes
-	internal/tools/scripts/expiry.sh
+	tests/bench/bench-expiry.sh
 
 .PHONY: bench-sizing
 bench-sizing: ## check the memory that docs/operating/cluster.md gives for each installation and record; BENCH= selects rows; Linux, 15 GiB of free disk, ten minutes
@@ -525,7 +525,7 @@ benchstat: ## compare two files of make benchmarks: OLD=… NEW=…
 
 .PHONY: soak
 soak: build ## three processes under a mixed load for DURATION (1h); fails if a node's memory, files or goroutines grow
-	DURATION='$(or $(DURATION),1h)' internal/tools/scripts/soak.sh
+	DURATION='$(or $(DURATION),1h)' tests/bench/soak.sh
 
 ##@ Other builds, and releases
 
@@ -572,7 +572,7 @@ vulncheck test-packages: PLATFORMS = linux_$(shell $(GO) env GOARCH)
 
 .PHONY: vulncheck
 vulncheck: dist ## govulncheck on the release binaries, with a pinned copy of the database; VULNDB=https://vuln.go.dev uses the live one
-	GOVULNCHECK=$(GOVULNCHECK) VULNDB='$(VULNDB)' .ci/vulncheck dist/release/*/rollcall*
+	GOVULNCHECK=$(GOVULNCHECK) VULNDB='$(VULNDB)' tests/packages/vulncheck.sh dist/release/*/rollcall*
 
 # What the targets above need.
 

@@ -1,5 +1,5 @@
 #!/bin/sh
-# The mass expiry of million.sh, for two programs in turn: BASELINE, an older one, and ROLLCALL.
+# The mass expiry of bench-million.sh, for two programs in turn: BASELINE, an older one, and ROLLCALL.
 # The older one grants LEASES (1000000) once, and each of ROUNDS (5) starts both on copies of
 # that data. SILENT (a tenth) more leases with a TTL (10s) then fall silent at once. A million
 # leases need about 4 GB under TMPDIR.
