@@ -2,7 +2,7 @@
 # compiles the binary in a container; `make image` compiles it on the host.
 # Both BuildKit and the classic builder must understand this file.
 
-# The default follows RELEASE_GO in the Makefile.
+# The default follows RELEASE_GO in tests/settings.sh.
 ARG BUILDER_IMAGE=golang:1.26.10
 
 FROM scratch AS runtime

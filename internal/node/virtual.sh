@@ -1,21 +1,40 @@
-#!/usr/bin/env bash
-# Whole nodes under faults: virtual BINARY TEST SEEDS, with the tests of package node built.
-# What happens in a bubble happens one after the other, so that a process for each
-# processor is a fifth faster than one for all.
-set -euo pipefail
+#!/bin/sh
+# make virtual: whole nodes under faults, in virtual time
+#
+# They run for HOURS (100), and then take DRAWS (4000) actions of an operator, each with a fault.
+# The histories must be linearizable.
+set -eu
+cd "$(dirname "$0")/../.."
+. tests/settings.sh
 
-test=$(realpath "$1") name=$2 seeds=$3 n=$(nproc)
-n=$((n < seeds ? n : seeds))
+hours=${HOURS:-100}
+draws=${DRAWS:-4000}
+cpus=$(nproc)
+
+# run_seeds TEST SEEDS divides the seeds among processes. A synctest bubble runs one goroutine
+# at a time, so a process for each CPU is a fifth faster than one for all.
+run_seeds() {
+	processes=$((cpus < $2 ? cpus : $2))
+	pids=
+	for i in $(seq "$processes"); do
+		first=$((1 + (i - 1) * $2 / processes))
+		last=$((i * $2 / processes))
+		ROLLCALL_STORM_SEEDS=$first-$last "$program" -test.run "^$1\$" -test.v -test.timeout 60m &
+		pids="$pids $!"
+	done
+
+	status=0
+	for pid in $pids; do
+		wait "$pid" || status=1
+	done
+	return $status
+}
+
+program=$PWD/dist/node.test
+"$GO" test $COUNTERS -c -o dist/node.test ./internal/node
+
 cd internal/node
-export GOGC=400 GOMAXPROCS=1
-pids=()
-for ((i = 0; i < n; i++)); do
-	ROLLCALL_STORM_SEEDS=$((1 + i * seeds / n))-$(((i + 1) * seeds / n)) \
-		"$test" -test.run "^$name\$" -test.v -test.timeout 60m &
-	pids+=($!)
-done
-failed=0
-for pid in "${pids[@]}"; do
-	wait "$pid" || failed=1
-done
-exit "$failed"
+export TMPDIR="$SCRATCH" GOGC=400 GOMAXPROCS=1
+run_seeds TestVirtualHours $(((hours + 1) / 2))
+run_seeds TestRoutineUnderFaults $(((draws + 19) / 20))
+run_seeds TestVotesOfAbsentNodesUnderFaults $(((draws + 79) / 80))

@@ -1,4 +1,7 @@
 #!/bin/sh
+# make bench-expiry: a mass expiry, in turn with an older program; ten minutes
+# Prerequisites: build
+#
 # The mass expiry of bench-million.sh, for two programs in turn: BASELINE, an older one, and ROLLCALL.
 # The older one grants LEASES (1000000) once, and each of ROUNDS (5) starts both on copies of
 # that data. SILENT (a tenth) more leases with a TTL (10s) then fall silent at once. A million

@@ -1,4 +1,7 @@
 #!/bin/sh
+# make bench-million: a million leases: memory, restart and mass expiry; ten minutes
+# Prerequisites: build
+#
 # A million leases on three nodes on this machine: granted, kept in memory and on
 # disk, listed, read again by a node that was killed; then a tenth as many beside
 # them fall silent at once while others are renewed, RUNS (1) times. LEASES (1000000)

@@ -1,4 +1,7 @@
 #!/bin/sh
+# make bench-presence: 1,500 and 15,000 people who follow each other; six minutes
+# Prerequisites: build
+#
 # `rollcall bench presence` against three nodes with default limits, as processes on this
 # machine. Each number in PEOPLE (1500 15000) gets fresh nodes, so that their memory is
 # its own, and arrivals and departures for DURATION (60s). The last number also gets the

@@ -1,4 +1,7 @@
 #!/bin/sh
+# make bench-secured: heartbeats without and with TLS and tokens
+# Prerequisites: build
+#
 # Heartbeats over kept connections to three nodes without a secret and to three with one, in
 # turns, since the speed of a machine drifts. There are ROUNDS (3) of DURATION (5s) each.
 set -eu

@@ -1,4 +1,7 @@
 #!/bin/sh
+# make bench: heartbeats per second, on three local nodes
+# Prerequisites: build
+#
 # Three nodes as processes on this machine, and the load driver beside them: the
 # runs behind docs/internals/benchmarks.md. DURATION (30s) is that of each run, of which
 # there are RUNS (1); the figures of several are their medians.

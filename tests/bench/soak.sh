@@ -1,4 +1,7 @@
 #!/bin/sh
+# make soak: an hour of mixed load; fails if a node grows
+# Prerequisites: build
+#
 # Three nodes as processes on this machine under `rollcall bench soak`, for DURATION
 # (1h). They keep little and take snapshots often, so that every limit is reached
 # within the first third of a quarter of an hour. From there on goroutines, open files,

@@ -1,6 +1,6 @@
 //go:build linux
 
-// Package ci_test runs the functions of .ci/stages with stages of its own, and checks make help.
+// Package ci_test runs the functions of .ci/stages with stages of its own, and checks the targets of make.
 package ci_test
 
 import (

@@ -19,7 +19,7 @@ type release struct {
 	binary  string // of rollcall
 }
 
-// lastRelease builds the Makefile's RELEASED, or else the commit or tag in ROLLCALL_UPGRADE_FROM.
+// lastRelease builds RELEASED of tests/settings.sh, or else the commit or tag in ROLLCALL_UPGRADE_FROM.
 func lastRelease(t *testing.T) release {
 	t.Helper()
 	from := os.Getenv("ROLLCALL_UPGRADE_FROM")
@@ -27,7 +27,7 @@ func lastRelease(t *testing.T) release {
 		var err error
 		from, err = run(repository, "make", "--silent", "--no-print-directory", "print-RELEASED")
 		if err != nil {
-			t.Fatalf("read the last release from the Makefile: %v", err)
+			t.Fatalf("read the last release from make: %v", err)
 		}
 	}
 

@@ -25,14 +25,16 @@ type repository struct {
 	names     map[string]bool
 	methods   map[string][]string // by pkg.Type.Method, outside tests: the methods and fields that it uses
 	tests     map[string][]string // the functions of the test files in each directory
-	variables map[string]bool     // ROLLCALL_* variables that the code or the Makefile uses
-	targets   map[string]bool     // of the Makefile
+	variables map[string]bool     // ROLLCALL_* variables that the code, the Makefile or the script of a target uses
+	targets   map[string]bool     // of the Makefile and of the scripts
 	commands  []*cobra.Command    // of rollcall, the root first
 }
 
 var (
 	variable   = regexp.MustCompile(`\bROLLCALL_[A-Z0-9_]*[A-Z0-9]\b`)
 	makeTarget = regexp.MustCompile(`(?m)^([a-z0-9-]+):`)
+	// scriptTarget matches the line that makes a script a target.
+	scriptTarget = regexp.MustCompile(`(?m)^# make ([a-z0-9-]+): `)
 )
 
 func readRepository(files fs.FS) (*repository, error) {
@@ -51,7 +53,8 @@ func readRepository(files fs.FS) (*repository, error) {
 		r.paths[name] = true
 		ext := path.Ext(name)
 		isPythonClient := ext == ".py" && strings.HasPrefix(name, "clientsdk/python/src/")
-		if entry.IsDir() || strings.Contains(name, "testdata/") || ext != ".md" && ext != ".go" && name != "Makefile" && !isPythonClient {
+		isRead := slices.Contains([]string{".md", ".go", ".sh"}, ext) || name == "Makefile" || isPythonClient
+		if entry.IsDir() || strings.Contains(name, "testdata/") || !isRead {
 			return nil
 		}
 		text, err := fs.ReadFile(files, name)
@@ -64,6 +67,11 @@ func readRepository(files fs.FS) (*repository, error) {
 			r.pages[name] = parsePage(name, string(text))
 		case isPythonClient:
 			r.addVariables(string(text))
+		case ext == ".sh":
+			if m := scriptTarget.FindSubmatch(text); m != nil {
+				r.targets[string(m[1])] = true
+				r.addVariables(string(text))
+			}
 		default:
 			r.addVariables(string(text))
 			for _, m := range makeTarget.FindAllSubmatch(text, -1) {

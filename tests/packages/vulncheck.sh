@@ -1,10 +1,14 @@
 #!/usr/bin/env bash
-# Runs govulncheck on binaries, and fails for every advisory that the table in SECURITY.md does not list.
+# make vulncheck: govulncheck on the release binaries
+# Prerequisites: dist
+#
+# It fails for every advisory that the table in SECURITY.md does not list.
 # An advisory counts if a binary contains an affected function. That needs the symbol table: of a
 # stripped binary govulncheck knows only the versions of the modules.
-# Usage: GOVULNCHECK=PACKAGE@VERSION VULNDB=URL|MODULE@VERSION .ci/vulncheck BINARY...
+# The database is a pinned copy. VULNDB=https://vuln.go.dev uses the live one.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
+. tests/settings.sh
 
 if [[ $VULNDB != *://* ]]; then
 	VULNDB=file://$(go mod download -json "$VULNDB" | jq -er '.Dir // error(.Error)')/data/osv
@@ -13,7 +17,7 @@ fi
 listed=$(sed -nE 's/^\| `?(GO-[0-9]+-[0-9]+)`? \|.*/\1/p' SECURITY.md | xargs)
 status=0
 
-for binary in "$@"; do
+for binary in dist/release/*/rollcall*; do
 	go version "$binary"
 	found=$(go run "$GOVULNCHECK" -mode binary -format json -db "$VULNDB" "$binary" | jq -rs '
 		(map(.osv // empty | {(.id): .summary}) | add) as $summary
