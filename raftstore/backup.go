@@ -82,7 +82,7 @@ func (s *Store) Backup() (*Backup, error) {
 	}
 	defer snapshot.Release()
 	snapshot.CheckSpace = s.checkRoom
-	f, err := durable.NewSpool(s.cfg.Dir.path)
+	f, err := durable.NewSpool(s.cfg.Dir.Path())
 	if err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -456,4 +457,28 @@ func TestOneRestoreDoesNotEndAnother(t *testing.T) {
 	must(t, err)
 	_, _, err = s.AwaitRestore(t.Context(), r)
 	must(t, err)
+}
+
+// Nodes refuse a backup that they could not read. A backup with a lower rules level
+// does not lower that of the cluster.
+func TestBackupsAndRules(t *testing.T) {
+	older, newer := openSingle(t, t.TempDir()), openSingle(t, t.TempDir())
+	fill(t, older, 2)
+	propose(t, newer, &registry.SetRules{Level: 1})
+	fill(t, newer, 2)
+	stream, info := backupOf(t, newer)
+	if info.Rules != 1 {
+		t.Errorf("the backup says level %d", info.Rules)
+	}
+	if _, err := older.Upload(bytes.NewReader(stream)); !errors.Is(err, ErrBackup) || !strings.Contains(err.Error(), "upgrade them first") || !strings.Contains(err.Error(), "raise-rules") {
+		t.Errorf("a cluster of level 0 takes a backup of level 1: %v", err)
+	}
+	stream, _ = backupOf(t, older)
+	_, err := upload(t, newer, stream).Send(t.Context(), "c", func(ctx context.Context, piece []byte) (registry.Outcome, error) {
+		return newer.ProposePiece(piece).Wait()
+	})
+	must(t, err)
+	if newer.Rules() != 1 {
+		t.Errorf("after the restore of an older backup the level is %d", newer.Rules())
+	}
 }

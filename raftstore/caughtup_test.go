@@ -3,10 +3,10 @@ package raftstore
 import (
 	"errors"
 	"os"
-	"path/filepath"
 	"testing"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -33,7 +33,7 @@ func TestHadCaughtUpComparesTheStateWithTheNoteOrTheVote(t *testing.T) {
 				logs[4].Type, logs[4].Data = raft.LogConfiguration, f.configuration(c.suffrage)
 				f.append(0, c.applied, logs)
 				if c.note > 0 {
-					must(t, os.WriteFile(filepath.Join(f.path, caughtUpName), encodeCaughtUp(f.cfg.Dir.Identity().Incarnation, c.note), 0o600))
+					must(t, f.cfg.Dir.SetCaughtUp(c.note))
 				}
 				f.restart()
 				if got, noted, err := f.HadCaughtUp(); got != c.want || noted != (c.note > 0) || err != nil {

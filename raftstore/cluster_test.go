@@ -16,7 +16,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/raftstore/datadir"
+	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
+	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -34,7 +37,7 @@ type member struct {
 	restored  atomic.Int32
 }
 
-// newCluster opens stores with those names. The first one founds the cluster and adds
+// newCluster opens stores with those names. The first one bootstraps the cluster and adds
 // the others.
 func newCluster(t *testing.T, names ...string) *cluster {
 	t.Helper()
@@ -71,9 +74,9 @@ func (c *cluster) path(name string) string { return filepath.Join(c.root, name) 
 
 func (c *cluster) open(name string) *member {
 	c.t.Helper()
-	d, err := OpenDir(c.path(name), name)
+	d, err := datadir.Open(c.path(name), name)
 	must(c.t, err)
-	d.log.WantJournal(true)
+	d.Log().WantJournal(true)
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(name))
 	m := &member{id: d.Identity().ServerID(), transport: transport}
 	m.Store, err = Open(Config{
@@ -248,7 +251,7 @@ func TestInstallationCutShort(t *testing.T) {
 		}
 		c.same()
 		c.stop("n3")
-		putBack := copyOf(t, c.path("n3"), logName)
+		putBack := storetest.CopyOf(t, c.path("n3"), raftlog.FileName)
 		l := c.leader()
 		fill(t, l.Store, 30)
 		trail(t, l.Store, 1)
@@ -260,9 +263,9 @@ func TestInstallationCutShort(t *testing.T) {
 		}
 		c.stop("n3")
 		putBack()
-		d, err := OpenDir(c.path("n3"), "n3")
+		d, err := datadir.Open(c.path("n3"), "n3")
 		must(t, err)
-		if first, last := d.log.Bounds(); last != 0 {
+		if first, last := d.Log().Bounds(); last != 0 {
 			t.Fatalf("entries %d to %d were left beside the snapshot", first, last)
 		}
 		must(t, d.Close())
@@ -306,7 +309,7 @@ func newestState(t *testing.T, s *Store) string {
 	if err != nil || len(list) == 0 {
 		t.Fatalf("snapshots %v, %v", list, err)
 	}
-	return filepath.Join(s.cfg.Dir.path, snapshots.DirName, list[0].ID, "state.bin")
+	return filepath.Join(s.cfg.Dir.Path(), snapshots.DirName, list[0].ID, "state.bin")
 }
 
 // TestLeadershipIsToldWithItsTerm disconnects the leader and connects it again, many

@@ -35,7 +35,7 @@ func afterCrash(t *testing.T, s *Store) *Store {
 	t.Helper()
 	synctest.Wait()
 	path := t.TempDir()
-	must(t, os.CopyFS(path, os.DirFS(s.cfg.Dir.path)))
+	must(t, os.CopyFS(path, os.DirFS(s.cfg.Dir.Path())))
 	again := openSingle(t, path)
 	want, _ := digest(s)
 	if got, _ := digest(again); got != want {

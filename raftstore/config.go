@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/memory"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/raftstore/internal/election"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
@@ -25,7 +26,7 @@ import (
 // field.
 type Config struct {
 	// Dir is the open data directory. The Store closes it.
-	Dir *Dir
+	Dir *datadir.Dir
 	// Transport carries Raft's traffic. The Store closes it if it has a Close method.
 	Transport raft.Transport
 	// Multiplier scales the timeouts of elections, see ElectionTimeout. A higher value tolerates
@@ -102,7 +103,7 @@ func (c *Config) fillDefaults() error {
 	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.FreeSpace == nil {
-		c.FreeSpace = func() (free, size uint64, err error) { return disk.Space(c.Dir.path) }
+		c.FreeSpace = func() (free, size uint64, err error) { return disk.Space(c.Dir.Path()) }
 	}
 	c.Calm = cmp.Or(c.Calm, 1)
 	c.FlushEvery = cmp.Or(c.FlushEvery, c.idlePeriod(time.Second))

@@ -12,7 +12,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
+	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
@@ -204,7 +206,7 @@ func TestAFullDiskEndsTheStoreInOrder(t *testing.T) {
 			if strings.HasSuffix(op, " read") {
 				return nil
 			}
-			return &fs.PathError{Op: "write", Path: logName, Err: syscall.ENOSPC}
+			return &fs.PathError{Op: "write", Path: raftlog.FileName, Err: syscall.ENOSPC}
 		})
 		if _, err := s.Propose(entry(grant("a"))).Wait(); err == nil {
 			t.Error("an entry was committed that is on no disk")
@@ -220,7 +222,7 @@ func TestAFullDiskEndsTheStoreInOrder(t *testing.T) {
 // virtual time of a synctest bubble.
 func TestSlowDiskInVirtualTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, err := OpenDir(t.TempDir(), "n1")
+		d, err := datadir.Open(t.TempDir(), "n1")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -233,8 +235,8 @@ func TestSlowDiskInVirtualTime(t *testing.T) {
 		})
 		began := time.Now()
 		done := make(chan error, 2)
-		go func() { done <- d.log.SetUint64([]byte("k"), 1) }()
-		go func() { done <- d.log.StoreLog(&raft.Log{Index: 1, Term: 1}) }()
+		go func() { done <- d.Log().SetUint64([]byte("k"), 1) }()
+		go func() { done <- d.Log().StoreLog(&raft.Log{Index: 1, Term: 1}) }()
 		for range 2 {
 			if err := <-done; err != nil {
 				t.Error(err)

@@ -14,7 +14,9 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
+	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
+	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 )
 
 // failingAt says in what kind of directory a failpoint is reached, and how often at
@@ -64,7 +66,7 @@ func halfInstalled(t *testing.T, a *acknowledged) string { return older(t, a, st
 // superseded returns a directory as a crash leaves it after a snapshot was installed
 // and before the entries that it replaces are removed: the log ends before the
 // snapshot.
-func superseded(t *testing.T, a *acknowledged) string { return older(t, a, logName) }
+func superseded(t *testing.T, a *acknowledged) string { return older(t, a, raftlog.FileName) }
 
 // older creates a directory with a snapshot, and replaces one file with a copy from
 // before it.
@@ -75,7 +77,7 @@ func older(t *testing.T, a *acknowledged, name string) string {
 		s := openSingle(t, path)
 		fill(t, s, 3)
 		must(t, s.machine.flush())
-		putBack := copyOf(t, path, name)
+		putBack := storetest.CopyOf(t, path, name)
 		fill(t, s, 6)
 		must(t, s.Snapshot())
 		must(t, s.Close())

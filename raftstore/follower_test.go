@@ -15,7 +15,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
+	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 )
 
 // scriptedFollower is a store to which the test sends the requests of a leader.
@@ -209,8 +211,8 @@ func TestGapAfterARepeatedSnapshotIsRepaired(t *testing.T) {
 		list, err := f.snapshots.List()
 		must(t, err)
 		must(t, f.Close())
-		_, err = OpenDir(f.path, "n1")
-		refused(t, err, snapshots.DirName) // nothing explains the gap
+		_, err = datadir.Open(f.path, "n1")
+		storetest.Refused(t, err, snapshots.DirName) // nothing explains the gap
 
 		dir := filepath.Join(f.path, snapshots.DirName)
 		must(t, os.CopyFS(filepath.Join(dir, "2-10-0"), os.DirFS(filepath.Join(dir, list[0].ID))))

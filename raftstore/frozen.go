@@ -30,5 +30,5 @@ func (s *Store) logDiskWait(waiting bool) {
 		return
 	}
 	s.cfg.Logger.Warn("the disk does not respond; as the only voter, this node waits for it, serves reads, refuses writes and expires no lease; "+
-		"check the disk unless a snapshot has frozen it", "data_dir", s.cfg.Dir.path)
+		"check the disk unless a snapshot has frozen it", "data_dir", s.cfg.Dir.Path())
 }

@@ -5,14 +5,13 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"go.uber.org/goleak"
 
-	"github.com/rollcall/rollcall/raftstore/damage"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
@@ -24,9 +23,9 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-func openDir(t testing.TB, path string) *Dir {
+func openDir(t testing.TB, path string) *datadir.Dir {
 	t.Helper()
-	d, err := OpenDir(path, "n1")
+	d, err := datadir.Open(path, "n1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,18 +37,6 @@ func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-// refused checks that err is a damage.Error that names the file and a remedy.
-func refused(t testing.TB, err error, file string) {
-	t.Helper()
-	d, ok := errors.AsType[*damage.Error](err)
-	if !ok {
-		t.Fatalf("got %v, want a damage.Error of %s", err, file)
-	}
-	if filepath.Base(d.Path) != file || d.Remedy == "" {
-		t.Fatalf("refused %q with remedy %q, want %s", d.Path, d.Remedy, file)
 	}
 }
 
@@ -73,10 +60,10 @@ const unhurried = time.Minute
 // option changes a store's configuration.
 type option func(*Config)
 
-// openSingle opens a store. On the first start it founds a cluster of one.
+// openSingle opens a store. On the first start it bootstraps a cluster of one.
 func openSingle(t testing.TB, path string, options ...option) *Store {
 	t.Helper()
-	d, err := OpenDir(path, "n1")
+	d, err := datadir.Open(path, "n1")
 	must(t, err)
 	_, transport := raft.NewInmemTransport("n1")
 	cfg := Config{Dir: d, Transport: transport, Logger: slog.New(slog.DiscardHandler), EnqueueTimeout: unhurried}
@@ -136,3 +123,9 @@ func digest(s *Store) (d uint64, index uint64) {
 
 func isNotLeader(err error) bool     { return errors.Is(err, ErrNotLeader) }
 func isIndeterminate(err error) bool { return errors.Is(err, ErrIndeterminate) }
+
+// trail sets how many entries a snapshot leaves in the log.
+func trail(t *testing.T, s *Store, n uint64) {
+	t.Helper()
+	must(t, s.reloadConfig(func(c *raft.ReloadableConfig) { c.TrailingLogs = n }))
+}

@@ -84,7 +84,7 @@ func TestAnElectionDoesNotWaitForASnapshot(t *testing.T) {
 			t.Error("a part of a snapshot was installed")
 		}
 		synctest.Wait()
-		if n := storetest.Spools(t, follower.cfg.Dir.path); n > 0 {
+		if n := storetest.Spools(t, follower.cfg.Dir.Path()); n > 0 {
 			t.Errorf("%d files of it are left", n)
 		}
 		c.same()

@@ -15,6 +15,8 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
+	"github.com/rollcall/rollcall/raftstore/datadir"
+	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
@@ -32,7 +34,7 @@ func writeUntilKilled(path string) int {
 }
 
 func writeForEver(path string) error {
-	d, err := OpenDir(path, "n1")
+	d, err := datadir.Open(path, "n1")
 	if err != nil {
 		return err
 	}
@@ -88,7 +90,7 @@ func compactForEver(s *Store) {
 	ctx := context.Background()
 	for backoff.Sleep(ctx, 10*time.Millisecond) {
 		if err := errors.Join(s.reportCompaction(statedb.FileName, s.compact(statedb.FileName, func() error { return s.stateDB.Compact(ctx, s.checkFits) })),
-			s.reportCompaction(logName, s.compact(logName, func() error { return s.log.Compact(ctx, s.checkFits) }))); err != nil {
+			s.reportCompaction(raftlog.FileName, s.compact(raftlog.FileName, func() error { return s.log.Compact(ctx, s.checkFits) }))); err != nil {
 			fmt.Println("error", err)
 		}
 	}

@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"bytes"
 	"errors"
 	"io/fs"
 	"os"
@@ -12,75 +11,14 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
-	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
-	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
-	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 )
 
 func hasJournal(path string) bool {
-	_, err := os.Stat(filepath.Join(path, journalName))
+	_, err := os.Stat(filepath.Join(path, raftlog.JournalName))
 	return err == nil
-}
-
-// crashedWithJournal returns a directory whose entries 1 to 5 are in raft.db, and 6 to 9 only
-// in the journal.
-func crashedWithJournal(t *testing.T) string {
-	t.Helper()
-	path := t.TempDir()
-	d := openDir(t, path)
-	must(t, d.setRules(journalRules))
-	must(t, errors.Join(d.log.StoreLogs(storetest.Commands(1, 5)), d.log.StoreLogs(storetest.Commands(6, 8)), d.log.StoreLogs(storetest.Commands(9, 9))))
-	must(t, d.Close())
-	inDB := raftlog.NewCheck(d.node.owner(), 0)
-	must(t, boltfile.Verify(filepath.Join(path, logName), inDB.Visit, inDB.Finish))
-	if inDB.Head.Last != 5 {
-		t.Fatalf("raft.db ends at entry %d", inDB.Head.Last)
-	}
-	return path
-}
-
-func TestJournalIsPartOfTheLog(t *testing.T) {
-	path := crashedWithJournal(t)
-	d := openDir(t, path)
-	storetest.CheckLog(t, d.log, 1, 9)
-	for i := uint64(10); i <= 600; i++ { // fills the journal twice
-		must(t, d.log.StoreLogs(storetest.Commands(i, i)))
-	}
-	must(t, d.Close())
-	storetest.CheckLog(t, openDir(t, path).log, 1, 600)
-}
-
-func TestDamagedJournalIsRefused(t *testing.T) {
-	path := crashedWithJournal(t)
-	file := filepath.Join(path, journalName)
-	sound, err := os.ReadFile(file)
-	must(t, err)
-	flipped := bytes.Replace(sound, []byte("data of 9"), []byte("data of 8"), 1)
-	foreign, err := os.ReadFile(filepath.Join(crashedWithJournal(t), journalName))
-	must(t, err)
-	for _, content := range [][]byte{flipped, foreign, sound[:4096], nil} {
-		must(t, os.WriteFile(file, content, 0o600))
-		_, err := OpenDir(path, "n1")
-		refused(t, err, journalName)
-		refused(t, VerifyLog(path), journalName)
-	}
-	must(t, os.Remove(file))
-	refused(t, VerifyLog(path), journalName)
-	_, err = OpenDir(path, "n1")
-	refused(t, err, journalName)
-}
-
-func TestVerifyLogDoesNotJudgeARunningNode(t *testing.T) {
-	path := crashedWithJournal(t)
-	must(t, VerifyLog(path))
-	openDir(t, path)
-	must(t, os.Truncate(filepath.Join(path, journalName), 4096))
-	if err := VerifyLog(path); !errors.Is(err, ErrInUse) {
-		t.Errorf("VerifyLog = %v", err)
-	}
 }
 
 func TestRunningNodeReplacesADeletedJournal(t *testing.T) {
@@ -89,7 +27,7 @@ func TestRunningNodeReplacesADeletedJournal(t *testing.T) {
 		s := openSingle(t, path)
 		propose(t, s, &registry.SetRules{Level: core.LatestRules})
 		fill(t, s, 3)
-		must(t, os.Remove(filepath.Join(path, journalName)))
+		must(t, os.Remove(filepath.Join(path, raftlog.JournalName)))
 		time.Sleep(2 * s.cfg.idlePeriod(spaceCheckEvery))
 		synctest.Wait()
 		must(t, os.CopyFS(crashed, os.DirFS(path)))
@@ -98,44 +36,6 @@ func TestRunningNodeReplacesADeletedJournal(t *testing.T) {
 			t.Error("the next append has not created a journal")
 		}
 	})
-}
-
-func TestReplacedJournalLosesNoEntries(t *testing.T) {
-	path := crashedWithJournal(t)
-	d := openDir(t, path)
-	must(t, d.log.StoreLogs(storetest.Commands(10, 10)))
-	file := filepath.Join(path, journalName)
-	stale, err := os.ReadFile(file)
-	must(t, errors.Join(err, d.log.StoreLogs(storetest.Commands(11, 11))))
-	if lost, err := d.log.AbandonLostJournal(); lost || err != nil {
-		t.Fatalf("a sound journal is lost: %v, %v", lost, err)
-	}
-	must(t, durable.ReplaceFile(file, stale))
-	_, err = d.log.AbandonLostJournal()
-	must(t, errors.Join(err, d.Close()))
-	storetest.CheckLog(t, openDir(t, path).log, 1, 11)
-}
-
-func TestLogOlderThanItsJournalIsRefused(t *testing.T) {
-	path := crashedWithJournal(t)
-	putBack := copyOf(t, path, logName)
-	d := openDir(t, path)
-	must(t, errors.Join(d.log.StoreLogs(storetest.Commands(10, 10)), d.log.StoreLogs(storetest.Commands(11, 11)), d.Close()))
-	putBack()
-	_, err := OpenDir(path, "n1")
-	refused(t, err, logName)
-}
-
-func TestOlderReleasesNeverMeetAJournal(t *testing.T) {
-	path := crashedWithJournal(t)
-	d := openDir(t, path)
-	must(t, d.setRules(journalRules-1)) // as when an older backup is restored
-	must(t, errors.Join(d.log.StoreLogs(storetest.Commands(10, 10)), d.log.StoreLogs(storetest.Commands(11, 11))))
-	if hasJournal(path) {
-		t.Fatal("there is a journal below its rules level")
-	}
-	must(t, d.Close())
-	storetest.CheckLog(t, openDir(t, path).log, 1, 11)
 }
 
 func TestCleanStopRemovesTheJournal(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/memory"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/registry"
@@ -39,10 +40,10 @@ type machine struct {
 	onApply      func(registry.Outcome)
 	onRestore    func(revision uint64)
 	onFatal      func(error)
-	requestFlush func()            // asks for a flush, because many changes wait
-	onCommitted  func(logPosition) // called with the last entry of a batch, before the batch is applied; may be nil
-	onInstalled  func()            // called after Raft has restored a snapshot; may be nil
-	hasProposals func() bool       // says whether any caller on this node waits for the result of an entry; nil means yes
+	requestFlush func()                 // asks for a flush, because many changes wait
+	onCommitted  func(datadir.Position) // called with the last entry of a batch, before the batch is applied; may be nil
+	onInstalled  func()                 // called after Raft has restored a snapshot; may be nil
+	hasProposals func() bool            // says whether any caller on this node waits for the result of an entry; nil means yes
 	// awaitSynced waits until an entry is on this node's disk; may be nil.
 	awaitSynced func(index uint64) error
 	checkSpace  func(bytes uint64) error // refuses a snapshot that is too large for the disk; may be nil
@@ -133,7 +134,7 @@ func (m *machine) awaitCommit(l *raft.Log) {
 		}
 	}
 	if m.onCommitted != nil {
-		m.onCommitted(logPosition{l.Index, l.Term})
+		m.onCommitted(datadir.Position{Index: l.Index, Term: l.Term})
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
@@ -23,9 +24,9 @@ func newMachine(t testing.TB) *machine {
 	return newMachineIn(openDir(t, t.TempDir()))
 }
 
-func newMachineIn(d *Dir) *machine {
+func newMachineIn(d *datadir.Dir) *machine {
 	return &machine{
-		node: "n1", start: time.Now(), stateDB: d.stateDB, replica: registry.NewReplica("n1"),
+		node: "n1", start: time.Now(), stateDB: d.StateDB(), replica: registry.NewReplica("n1"),
 		clusterID: func() string { return "" }, flushBytes: 8 << 20,
 	}
 }

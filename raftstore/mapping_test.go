@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
+	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 )
@@ -28,7 +29,7 @@ func TestMappingLeavesRoom(t *testing.T) {
 			t.Errorf("the kernel has mapped %d bytes of %s", got, name)
 		}
 	}
-	check(path, logName)
+	check(path, raftlog.FileName)
 	check(path, statedb.FileName)
 	withFollower(t, func(_ *testing.T, f *scriptedFollower) {
 		f.install(1)

@@ -35,7 +35,7 @@ func serversOf(c raft.Configuration) (list []Server) {
 	return list
 }
 
-// Bootstrap founds a cluster with this node, reachable at addr, as its only voter. It
+// Bootstrap creates a cluster with this node, reachable at addr, as its only voter. It
 // fails on a node that has any Raft state.
 func (s *Store) Bootstrap(addr string) error {
 	f := s.raft.BootstrapCluster(raft.Configuration{Servers: []raft.Server{{

@@ -14,9 +14,8 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
-	"github.com/rollcall/rollcall/raftstore/damage"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
-	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
 
 func TestRecoveryAsRootKeepsTheOwner(t *testing.T) {
@@ -31,7 +30,7 @@ func TestRecoveryAsRootKeepsTheOwner(t *testing.T) {
 	must(t, os.Symlink(outside, filepath.Join(path, snapshots.DirName, "symlink")))
 	must(t, os.Link(outside, filepath.Join(path, snapshots.DirName, "hardlink")))
 	d := openDir(t, path) // as a server that root has started
-	must(t, d.SetOrigin(Origin{ClusterID: "c"}))
+	must(t, d.SetOrigin(datadir.Origin{ClusterID: "c"}))
 	must(t, d.SetSecured(true))
 	must(t, d.Close())
 	recovered(t, path)
@@ -43,15 +42,6 @@ func TestRecoveryAsRootKeepsTheOwner(t *testing.T) {
 		}
 		return err
 	}))
-}
-
-func TestInaccessibleFileIsNotCalledDamaged(t *testing.T) {
-	denied := &fs.PathError{Op: "open", Path: "/data/state.db", Err: syscall.EACCES}
-	for _, err := range []error{denied, damage.InFile("/data", statedb.FileName, denied)} {
-		if got := explainPermission(err, "/data").Error(); !strings.Contains(got, "chown -R") || strings.Contains(got, "damaged") {
-			t.Error(got)
-		}
-	}
 }
 
 func TestSnapshotsResumeQuietlyAfterDescriptorsRanOut(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
+	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
 
@@ -75,9 +76,9 @@ func (s *Store) reclaimOnce(ctx context.Context, logReuse uint64) error {
 	}
 	log, short := s.log.Usage(), s.FreeSpaceLow()
 	if free := log.Reclaimable(slack, short); free > logReuse || free > 0 && (short || log.Size > logCopies*s.snapshotThreshold()) {
-		inLog = s.compact(logName, func() error { return s.log.Compact(ctx, s.checkFits) })
+		inLog = s.compact(raftlog.FileName, func() error { return s.log.Compact(ctx, s.checkFits) })
 	}
-	return errors.Join(s.reportCompaction(statedb.FileName, inState), s.reportCompaction(logName, inLog))
+	return errors.Join(s.reportCompaction(statedb.FileName, inState), s.reportCompaction(raftlog.FileName, inLog))
 }
 
 // reportCompaction reports the result of compact, and returns it unless the next attempt may follow at once.

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
+	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
@@ -46,13 +47,13 @@ func (d *smallDisk) used() uint64 {
 	if s == nil {
 		return 0
 	}
-	_, copies := sizeOfCopies(s.cfg.Dir.path)
+	_, copies := sizeOfCopies(s.cfg.Dir.Path())
 	return s.stateDB.Usage().Size + s.log.Usage().Size + copies
 }
 
 // watchFile returns a function that reports whether a file of the store has been replaced since the call.
 func watchFile(t *testing.T, s *Store, name string) (replaced func() bool) {
-	path := filepath.Join(s.cfg.Dir.path, name)
+	path := filepath.Join(s.cfg.Dir.Path(), name)
 	f, err := os.Open(path) // stays open, so that no later file gets its inode
 	must(t, err)
 	t.Cleanup(func() { f.Close() })
@@ -80,12 +81,12 @@ func TestSpaceReturnsAfterABacklog(t *testing.T) {
 		if used := disk.used(); used > 2<<20 {
 			t.Errorf("%d bytes are in use after the acks", used)
 		}
-		for _, name := range []string{statedb.FileName, logName} {
+		for _, name := range []string{statedb.FileName, raftlog.FileName} {
 			if info, err := os.Stat(filepath.Join(path, name)); err != nil || uint64(info.Size()) > 18<<20 { // bbolt grows a file by 16 MiB
 				t.Errorf("%s: %v, %v", name, info, err)
 			}
 		}
-		stateReplaced, logReplaced, snapshot := watchFile(t, s, statedb.FileName), watchFile(t, s, logName), newestSnapshotID(t, s)
+		stateReplaced, logReplaced, snapshot := watchFile(t, s, statedb.FileName), watchFile(t, s, raftlog.FileName), newestSnapshotID(t, s)
 		backoff.Sleep(t.Context(), time.Hour)
 		if stateReplaced() || logReplaced() || newestSnapshotID(t, s) != snapshot {
 			t.Error("the store continues to compact")
@@ -125,7 +126,7 @@ func TestABusyLogKeepsItsFreePages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var disk smallDisk
 		s := disk.open(t, t.TempDir())
-		logReplaced := watchFile(t, s, logName)
+		logReplaced := watchFile(t, s, raftlog.FileName)
 		for n := range 300 {
 			propose(t, s, sendBacklog(t, s, n, n+1)...)
 			backoff.Sleep(t.Context(), time.Second)

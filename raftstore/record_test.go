@@ -173,7 +173,7 @@ func TestRecordsAmidARestore(t *testing.T) {
 	m.apply(t, 1, send(1))
 	must(t, m.flush())
 	looked := false
-	d.disk.Observe = func(op string, _ time.Duration) {
+	d.Disk().Observe = func(op string, _ time.Duration) {
 		if op != "install snapshot" {
 			return
 		}

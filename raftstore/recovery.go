@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/raftstore/damage"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
@@ -32,7 +33,7 @@ const recoveryName = "spool-recovery" + durable.TempSuffix
 // Recovery holds the state of a stopped node that is to continue without the other
 // nodes of its cluster. Nothing in the directory changes before Commit.
 type Recovery struct {
-	dir     *Dir
+	dir     *datadir.Dir
 	machine *machine
 	servers []Server
 	info    RecoveryInfo
@@ -40,7 +41,7 @@ type Recovery struct {
 
 // RecoveryInfo describes the state that a node has.
 type RecoveryInfo struct {
-	Identity
+	datadir.Identity
 	Revision         uint64
 	Index, Term      uint64    // of the last entry in its log, committed or not
 	LastEntry        time.Time // on the clock of the leader that appended it; zero if not known
@@ -48,17 +49,17 @@ type RecoveryInfo struct {
 }
 
 // OpenRecovery opens the directory of a stopped node and reads its state, including all
-// entries of its log. The error is ErrInUse if the node runs, a *damage.Error if the
+// entries of its log. The error is datadir.ErrInUse if the node runs, a *damage.Error if the
 // directory cannot be trusted, ErrNoState, or an error of the disk.
 func OpenRecovery(path string) (*Recovery, error) {
-	f, err := readNodeFile(path)
+	id, err := datadir.ReadIdentity(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w: %s has no %s", ErrNoState, path, nodeName)
+		return nil, fmt.Errorf("%w: %s has no %s", ErrNoState, path, datadir.NodeFileName)
 	}
 	if err != nil {
 		return nil, err
 	}
-	d, err := OpenDir(path, f.Node)
+	d, err := datadir.Open(path, id.Node)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +88,7 @@ func (r *Recovery) readState() error {
 
 // copyStateDB copies state.db, and creates the state machine on the copy.
 func (r *Recovery) copyStateDB() error {
-	db, err := r.dir.stateDB.Clone(filepath.Join(r.dir.path, recoveryName))
+	db, err := r.dir.StateDB().Clone(filepath.Join(r.dir.Path(), recoveryName))
 	if err != nil {
 		return err
 	}
@@ -101,16 +102,16 @@ func (r *Recovery) copyStateDB() error {
 
 // loadReplica fills the replica in the same way as Store.loadReplica.
 func (r *Recovery) loadReplica() error {
-	m, snapshot := r.machine, r.dir.snapshot
+	m, snapshot := r.machine, r.dir.SnapshotAtOpen()
 	if m.stateDB.Covers(snapshot.Index) {
 		replica := m.newReplica()
 		if err := m.stateDB.Load(replica); err != nil {
-			return damage.InFile(r.dir.path, statedb.FileName, err)
+			return damage.InFile(r.dir.Path(), statedb.FileName, err)
 		}
 		m.setReplica(replica, snapshot.Index, snapshot.Term, nil)
 		return nil
 	}
-	source, err := snapshots.Read(r.dir.path, snapshot.ID)
+	source, err := snapshots.Read(r.dir.Path(), snapshot.ID)
 	if err != nil {
 		return err
 	}
@@ -121,13 +122,13 @@ func (r *Recovery) loadReplica() error {
 // replayLog applies the log. It also applies entries that were not committed, because
 // no other node is left to decide otherwise.
 func (r *Recovery) replayLog() error {
-	snapshot := r.dir.snapshot
+	snapshot := r.dir.SnapshotAtOpen()
 	r.info.Index, r.info.Term = snapshot.Index, snapshot.Term
 	configuration := snapshot.Configuration
-	_, last := r.dir.log.Bounds()
+	_, last := r.dir.Log().Bounds()
 	for index := snapshot.Index + 1; index <= last; index++ {
 		var l raft.Log
-		if err := r.dir.log.GetLog(index, &l); err != nil {
+		if err := r.dir.Log().GetLog(index, &l); err != nil {
 			return fmt.Errorf("read entry %d: %w", index, err)
 		}
 		if l.Type == raft.LogConfiguration {
@@ -163,16 +164,16 @@ func (r *Recovery) Commit() (clusterID string, err error) {
 		return "", fmt.Errorf("recover: %s is not a member of its cluster; recover from a node that is", r.info.ServerID())
 	}
 	former := r.machine.replica.ClusterID()
-	clusterID = newIncarnation()
+	clusterID = datadir.NewID()
 	if err := r.restartState(clusterID); err != nil {
 		return "", fmt.Errorf("recover: %w", err)
 	}
 	// At the next start, a snapshot with a higher index than the log replaces the log
 	// and state.db, like a snapshot whose installation was interrupted.
 	for _, step := range []func() error{
-		func() error { return r.saveCluster(clusterID, former) },
+		func() error { return r.dir.SetRecoveredCluster(clusterID, former) },
 		func() error { return r.writeSnapshot(r.servers[own]) },
-		func() error { return r.saveCluster(clusterID, "") },
+		func() error { return r.dir.SetRecoveredCluster(clusterID, "") },
 	} {
 		if err := step(); err != nil {
 			return "", fmt.Errorf("recover: %w", err)
@@ -181,19 +182,10 @@ func (r *Recovery) Commit() (clusterID string, err error) {
 	return clusterID, nil
 }
 
-// saveCluster stores the new cluster id, and the former one as long as the recovery is
-// not complete.
-func (r *Recovery) saveCluster(clusterID, former string) error {
-	return r.dir.update(func(f *nodeFile) error {
-		f.ClusterID, f.Recovering, f.Promise = clusterID, former, Promise{}
-		return nil
-	})
-}
-
 // restartState makes the state belong to the new cluster, at the index after the end of
 // the log.
 func (r *Recovery) restartState(clusterID string) error {
-	term, err := r.dir.log.GetUint64([]byte(raftfix.KeyCurrentTerm))
+	term, err := r.dir.Log().GetUint64([]byte(raftfix.KeyCurrentTerm))
 	if err != nil {
 		return err
 	}
@@ -218,7 +210,7 @@ func (r *Recovery) writeSnapshot(self Server) error {
 		ConfigurationIndex: m.applied.Load(),
 	}
 
-	return snapshots.Write(r.dir.path, meta, func(w io.Writer) error {
+	return snapshots.Write(r.dir.Path(), meta, func(w io.Writer) error {
 		snapshot, err := m.snapshot(forRaft)
 		if err != nil {
 			return err
@@ -235,11 +227,11 @@ func (r *Recovery) Close() error {
 		r.machine.dropPartialBackup()
 		err = r.machine.stateDB.Close()
 	}
-	return errors.Join(err, durable.RemoveSpools(r.dir.path), r.dir.Close())
+	return errors.Join(err, durable.RemoveSpools(r.dir.Path()), r.dir.Close())
 }
 
 // SnapshotDamaged reports whether the node refuses to start because of a damaged snapshot, which
 // Commit replaces.
 func (r *Recovery) SnapshotDamaged() bool {
-	return snapshots.VerifyCopy(r.dir.path, r.dir.snapshot.ID) != nil
+	return snapshots.VerifyCopy(r.dir.Path(), r.dir.SnapshotAtOpen().ID) != nil
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rollcall/rollcall/raftstore/datadir"
+	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
@@ -113,7 +115,7 @@ func TestRecoveryCutShort(t *testing.T) {
 	must(t, s.Close())
 	r, err := OpenRecovery(path)
 	must(t, err)
-	must(t, r.saveCluster("new", "c"))
+	must(t, r.dir.SetRecoveredCluster("new", "c"))
 	must(t, r.Close())
 	d := openDir(t, path)
 	_, transport := raft.NewInmemTransport("")
@@ -141,7 +143,7 @@ func TestRecoveryIsRefused(t *testing.T) {
 	}
 	s := openSingle(t, path)
 	fill(t, s, 3)
-	if _, err := OpenRecovery(path); !errors.Is(err, ErrInUse) {
+	if _, err := OpenRecovery(path); !errors.Is(err, datadir.ErrInUse) {
 		t.Errorf("a running node: %v", err)
 	}
 	must(t, s.Close())
@@ -151,7 +153,7 @@ func TestRecoveryIsRefused(t *testing.T) {
 	if n := storetest.Spools(t, path); n != 0 {
 		t.Errorf("%d files are left", n)
 	}
-	must(t, os.Truncate(filepath.Join(path, logName), 0))
+	must(t, os.Truncate(filepath.Join(path, raftlog.FileName), 0))
 	_, err = OpenRecovery(path)
-	refused(t, err, logName)
+	storetest.Refused(t, err, raftlog.FileName)
 }

@@ -2,9 +2,13 @@ package raftstore
 
 import (
 	"errors"
+	"fmt"
+	"hash/crc32"
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 )
 
 // crash restarts the follower from a copy of its open directory.
@@ -15,25 +19,52 @@ func (f *scriptedFollower) crash() {
 	f.restart()
 }
 
+// appliedNote is the content of the file "applied", and a way to damage it.
+type appliedNote struct {
+	index, term uint64
+	boot        uint32
+	incarnation string
+	cutOff      bool
+}
+
+// editNote rewrites the file "applied" in a data directory.
+func editNote(t *testing.T, dir string, edit func(*appliedNote)) {
+	t.Helper()
+	path := filepath.Join(dir, "applied")
+	text, err := os.ReadFile(path)
+	must(t, err)
+	var n appliedNote
+	_, err = fmt.Sscanf(string(text), "%x %x %x %s", &n.index, &n.term, &n.boot, &n.incarnation)
+	must(t, err)
+
+	edit(&n)
+	text = fmt.Appendf(nil, "%016x %016x %08x %s", n.index, n.term, n.boot, n.incarnation)
+	text = fmt.Appendf(text, " %08x\n", crc32.Checksum(text, format.Castagnoli))
+	if n.cutOff {
+		text = text[:60]
+	}
+	must(t, os.WriteFile(path, text, 0o600))
+}
+
 func TestOpenReplaysOnlyWhatIsKnownToBeCommitted(t *testing.T) {
 	for name, c := range map[string]struct {
-		note    func(*appliedNote) []byte
+		note    func(*appliedNote) // edits a note of entry 4 in term 2
 		applied uint64
 		all     bool
 	}{
 		"crash":            {nil, 4, true},
-		"reboot":           {func(a *appliedNote) []byte { return a.encode(logPosition{3, 2}, a.boot+1) }, 3, false},
-		"reboot, no tail":  {func(a *appliedNote) []byte { return a.encode(logPosition{6, 2}, a.boot+1) }, 6, true},
-		"another term":     {func(a *appliedNote) []byte { return a.encode(logPosition{5, 3}, a.boot) }, 0, false},
-		"beyond the log":   {func(a *appliedNote) []byte { return a.encode(logPosition{7, 2}, a.boot) }, 0, false},
-		"of another node":  {func(a *appliedNote) []byte { return new(appliedNote).encode(logPosition{5, 2}, a.boot) }, 0, false},
-		"without checksum": {func(a *appliedNote) []byte { return a.encode(logPosition{5, 2}, a.boot)[:60] }, 0, false},
+		"reboot":           {func(n *appliedNote) { n.index, n.boot = 3, n.boot+1 }, 3, false},
+		"reboot, no tail":  {func(n *appliedNote) { n.index, n.boot = 6, n.boot+1 }, 6, true},
+		"another term":     {func(n *appliedNote) { n.index, n.term = 5, 3 }, 0, false},
+		"beyond the log":   {func(n *appliedNote) { n.index = 7 }, 0, false},
+		"of another node":  {func(n *appliedNote) { n.index, n.incarnation = 5, "" }, 0, false},
+		"without checksum": {func(n *appliedNote) { n.index, n.cutOff = 5, true }, 0, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFollower(t, func(t *testing.T, f *scriptedFollower) {
 				f.append(0, 4, grantEntries(1, 6, 2))
 				if c.note != nil {
-					must(t, os.WriteFile(filepath.Join(f.path, appliedName), c.note(&f.cfg.Dir.applied), 0o600))
+					editNote(t, f.path, c.note)
 				}
 				for range 2 { // Raft's repetition of the first entries must not lower the note
 					if f.crash(); max(f.stateIndex(), 1) != max(c.applied, 1) || f.ReplayedAll() != c.all {

@@ -127,7 +127,7 @@ func (u *Upload) Close() error { return u.file.Close() }
 // not change the state. The error is ErrBackup, ErrTooLarge, ErrNoRoom, ErrNoMemory, or
 // that of the reader.
 func (s *Store) Upload(r io.Reader) (*Upload, error) {
-	f, err := durable.NewSpool(s.cfg.Dir.path)
+	f, err := durable.NewSpool(s.cfg.Dir.Path())
 	if err != nil {
 		return nil, fmt.Errorf("receive backup: %w", err)
 	}

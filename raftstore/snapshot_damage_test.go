@@ -15,6 +15,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/raftstore/damage"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 )
@@ -75,11 +76,11 @@ func TestDamagedSnapshotIsRefusedAtTheStart(t *testing.T) {
 				fill(t, s, 3)
 				state := newestState(t, s)
 				must(t, s.Close())
-				must(t, VerifySnapshot(path))
+				must(t, datadir.VerifySnapshot(path))
 				harm(t, state)
 
-				found := VerifySnapshot(path)
-				d, err := OpenDir(path, "n1")
+				found := datadir.VerifySnapshot(path)
+				d, err := datadir.Open(path, "n1")
 				if err == nil {
 					defer d.Close()
 					_, transport := raft.NewInmemTransport("n1")
@@ -137,11 +138,11 @@ func TestDamagedSnapshotIsReplacedAlthoughNobodyNeedsIt(t *testing.T) {
 		s := openSingle(t, path)
 		fill(t, s, 3)
 		replaceText(t, newestState(t, s), "web-2", "wEb-2")
-		if d, ok := errors.AsType[*damage.Error](VerifySnapshot(path)); !ok || d.Remedy != remedyRunning {
+		if d, ok := errors.AsType[*damage.Error](datadir.VerifySnapshot(path)); !ok || !strings.HasPrefix(d.Remedy, "keep the node running") {
 			t.Errorf("VerifySnapshot = %v", d)
 		}
 		time.Sleep(snapshots.VerifyEvery + time.Second)
-		must(t, VerifySnapshot(path))
+		must(t, datadir.VerifySnapshot(path))
 	})
 }
 

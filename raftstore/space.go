@@ -181,7 +181,7 @@ func subOrZero(a, b uint64) uint64 { return a - min(a, b) }
 // measureFiles updates what is known of the log and the snapshot. It returns the size of raft.db,
 // and the size of all other copies of the state.
 func (s *Store) measureFiles() (log, copies uint64) {
-	snapshot, copies := sizeOfCopies(s.cfg.Dir.path)
+	snapshot, copies := sizeOfCopies(s.cfg.Dir.Path())
 	s.space.snapshot.Store(snapshot)
 	u := s.log.Usage()
 	s.space.logOvergrown.Store(u.Live > logCopies*max(s.snapshotThreshold(), s.space.diskSize().slack()))

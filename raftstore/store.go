@@ -1,10 +1,8 @@
 // Package raftstore replicates the entries of the registry with hashicorp/raft and
 // keeps them on disk.
 //
-// A data directory ([Dir]) holds raft.db (Raft's log, term and vote), raft.journal (the
-// newest entries), state.db (the persisted state), snapshots/ and
-// node.json (the identity of this node). [Open] starts Raft on the directory and returns
-// a [Store]. A Store proposes entries, lets callers read the replica under a lock, waits
+// [Open] starts Raft on a data directory (package datadir), and returns a [Store].
+// A Store proposes entries, lets callers read the replica under a lock, waits
 // for an index or a revision, and changes Raft's configuration.
 //
 // The package promises three things. An entry whose [Proposal] succeeded is on the
@@ -17,9 +15,9 @@
 // registry does. It does not know the network, because the caller passes in a
 // raft.Transport, nor which nodes should be members, which package membership decides.
 //
-// Its parts are under internal: raftlog keeps the log, election decides when to elect a leader,
-// replication paces the requests to followers, and raftfix lists where the store corrects the
-// behaviour of hashicorp/raft.
+// Its parts are under internal: raftlog keeps the log, statedb the state, and snapshots the
+// snapshots. election decides when to elect a leader, replication paces the requests to followers,
+// and raftfix lists where the store corrects the behaviour of hashicorp/raft.
 package raftstore
 
 import (
@@ -35,6 +33,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/raftstore/damage"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/raftstore/internal/election"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
@@ -82,6 +81,10 @@ type Store struct {
 	transfers     raftfix.Transfers
 	refusedLeader atomic.Pointer[refusedLeader]
 
+	// doubtful is the end of the log at the start, if an earlier process may have applied more than
+	// its note says; else 0. The note stays as it is until the replica is there.
+	doubtful uint64
+
 	cancel       context.CancelFunc
 	tasks        sync.WaitGroup
 	raftStopping chan struct{} // closed after Raft was told to stop and its transport was closed
@@ -101,11 +104,11 @@ func Open(cfg Config) (*Store, error) {
 	if err := cfg.fillDefaults(); err != nil {
 		return nil, err
 	}
-	if cfg.Dir.node.Recovering != "" {
+	if cfg.Dir.Recovering() {
 		return nil, fmt.Errorf("open store: %w", ErrRecovering)
 	}
-	if cfg.Dir.hadGap {
-		cfg.Logger.Warn("the log had a gap after the newest snapshot: this node gets the entries from the leader again", "snapshot", cfg.Dir.snapshot.ID)
+	if cfg.Dir.HadGap() {
+		cfg.Logger.Warn("the log had a gap after the newest snapshot: this node gets the entries from the leader again", "snapshot", cfg.Dir.SnapshotAtOpen().ID)
 	}
 	s := newStore(cfg)
 	if err := s.start(); err != nil {
@@ -118,7 +121,7 @@ func Open(cfg Config) (*Store, error) {
 func newStore(cfg Config) *Store {
 	d := cfg.Dir
 	s := &Store{
-		cfg: cfg, log: d.log, stateDB: d.stateDB, disk: d.disk, proposals: new(proposals), leaderships: newLeadershipNotifier(cfg.OnLeader), progress: new(replication.Progress),
+		cfg: cfg, log: d.Log(), stateDB: d.StateDB(), disk: d.Disk(), proposals: new(proposals), leaderships: newLeadershipNotifier(cfg.OnLeader), progress: new(replication.Progress),
 		self: raft.ServerID(d.Identity().ServerID()), timing: election.NewTiming(cfg.Multiplier),
 		flushNow: make(chan struct{}, 1), logGrown: make(chan struct{}, 1), spaceFreed: make(chan struct{}, 1),
 		raftStopping: make(chan struct{}), raftStopped: make(chan struct{}),
@@ -142,8 +145,8 @@ func newStore(cfg Config) *Store {
 		s.progress.Notify() // the heartbeat that a follower waits for can carry the entries
 	}
 	s.machine = &machine{
-		node: d.Identity().Node, protect: cfg.Protect, start: time.Now(), stateDB: d.stateDB, flushBytes: cfg.FlushBytes,
-		clusterID: func() string { return d.Identity().ClusterID }, saveRules: d.setRules,
+		node: d.Identity().Node, protect: cfg.Protect, start: time.Now(), stateDB: d.StateDB(), flushBytes: cfg.FlushBytes,
+		clusterID: func() string { return d.Identity().ClusterID }, saveRules: d.SetRules,
 		onApply: cfg.OnApply, onRestore: s.afterRestore, onFatal: s.reportFatal,
 		requestFlush: func() { notify.Wake(s.flushNow) }, hasProposals: s.proposals.hasPending,
 		awaitSynced: s.log.AwaitSynced, checkSpace: s.checkFits, memory: cfg.Memory,
@@ -194,13 +197,13 @@ func (s *Store) start() error {
 // openSnapshots creates the store of the snapshots and their receiver.
 func (s *Store) openSnapshots() (err error) {
 	d := s.cfg.Dir
-	if err := snapshots.RemoveOlder(d.path, d.snapshot.ID); err != nil {
+	if err := snapshots.RemoveOlder(d.Path(), d.SnapshotAtOpen().ID); err != nil {
 		s.cfg.Logger.Warn("cannot remove an old snapshot; check the permissions of the data directory", "error", err)
 	}
 
 	s.snapshots, err = snapshots.Open(snapshots.Config{
-		DataDir:     d.path,
-		Newest:      d.snapshot,
+		DataDir:     d.Path(),
+		Newest:      d.SnapshotAtOpen(),
 		Take:        s.Snapshot,
 		VerifyEvery: s.cfg.idlePeriod(snapshots.VerifyEvery),
 		Logger:      s.cfg.Logger,
@@ -236,20 +239,20 @@ func (s *Store) stableStore() raft.StableStore {
 // of the newest snapshot, it installs that snapshot instead.
 func (s *Store) loadReplica() error {
 	d := s.cfg.Dir
-	if !s.stateDB.Covers(d.snapshot.Index) {
-		return s.loadSnapshot(d.snapshot)
+	if !s.stateDB.Covers(d.SnapshotAtOpen().Index) {
+		return s.loadSnapshot(d.SnapshotAtOpen())
 	}
-	if err := snapshots.VerifyCopy(d.path, d.snapshot.ID); err != nil {
+	if err := snapshots.VerifyCopy(d.Path(), d.SnapshotAtOpen().ID); err != nil {
 		return err
 	}
 	r := s.machine.newReplica()
-	if err := d.stateDB.Load(r); err != nil {
-		return damage.InFile(d.path, statedb.FileName, err)
+	if err := d.StateDB().Load(r); err != nil {
+		return damage.InFile(d.Path(), statedb.FileName, err)
 	}
 	if own, of := d.Identity().ClusterID, r.ClusterID(); of != "" && own != of {
-		return damage.New(filepath.Join(d.path, nodeName), fmt.Sprintf("older than %s, or from another node: it belongs to cluster %q, not to %q", statedb.FileName, own, of), nil)
+		return damage.New(filepath.Join(d.Path(), datadir.NodeFileName), fmt.Sprintf("older than %s, or from another node: it belongs to cluster %q, not to %q", statedb.FileName, own, of), nil)
 	}
-	s.machine.setReplica(r, d.snapshot.Index, d.snapshot.Term, nil)
+	s.machine.setReplica(r, d.SnapshotAtOpen().Index, d.SnapshotAtOpen().Term, nil)
 	return nil
 }
 
@@ -257,7 +260,7 @@ func (s *Store) loadReplica() error {
 // installation.
 func (s *Store) loadSnapshot(meta raft.SnapshotMeta) error {
 	s.cfg.Logger.Warn("state.db is older than the newest snapshot: installing the snapshot", "snapshot", meta.ID)
-	path := snapshots.Path(s.cfg.Dir.path, meta.ID)
+	path := snapshots.Path(s.cfg.Dir.Path(), meta.ID)
 	_, source, err := s.snapshots.Open(meta.ID)
 	if err != nil {
 		return damage.New(path, "damaged", err)

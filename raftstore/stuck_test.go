@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 )
 
 func TestSlowWritesAreNotStuck(t *testing.T) {
@@ -41,7 +42,7 @@ func TestBlockedStateMachineIsStuckUnlessItRestores(t *testing.T) {
 		}
 		synctest.Wait()
 		blocked := make(chan struct{})
-		s.machine.onCommitted = func(logPosition) { <-blocked }
+		s.machine.onCommitted = func(datadir.Position) { <-blocked }
 		s.machine.setReplacing(true)
 		s.Propose(entry())
 		synctest.Wait()

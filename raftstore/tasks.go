@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
+	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 )
 
 const (
@@ -77,11 +78,11 @@ func (s *Store) watchDiskSpace(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		s.measureSpace()
-		if log, err := os.Stat(filepath.Join(s.cfg.Dir.path, logName)); err == nil {
+		if log, err := os.Stat(filepath.Join(s.cfg.Dir.Path(), raftlog.FileName)); err == nil {
 			s.metrics.logSize.Set(float64(log.Size()))
 			s.checkJournal()
 		} else if errors.Is(err, os.ErrNotExist) {
-			s.disk.RecordResult("check "+logName, fmt.Errorf("the data directory was deleted or moved while this node ran: "+
+			s.disk.RecordResult("check "+raftlog.FileName, fmt.Errorf("the data directory was deleted or moved while this node ran: "+
 				"move it back, or replace the node as after a lost disk: %w", err))
 		}
 		select {
@@ -101,7 +102,7 @@ func (s *Store) updateDiskSpace(free, reserve, margin uint64) {
 	case !full && free < reserve:
 		now := time.Now()
 		s.diskFullSince.Store(&now)
-		s.cfg.Logger.Warn("the disk of the data directory is nearly full: free some space", "free_bytes", free, "needed_bytes", reserve, "data_dir", s.cfg.Dir.path)
+		s.cfg.Logger.Warn("the disk of the data directory is nearly full: free some space", "free_bytes", free, "needed_bytes", reserve, "data_dir", s.cfg.Dir.Path())
 	case full && free >= reserve+margin/4:
 		s.diskFullSince.Store(nil)
 		s.cfg.Logger.Info("the disk of the data directory has enough free space again", "free_bytes", free)
@@ -139,7 +140,7 @@ func (s *Store) thresholdFor(state uint64, disk diskSize) uint64 {
 // snapshotThreshold, or when that frees space. Raft then removes the entries that the snapshot covers.
 func (s *Store) snapshotWhenLogGrows(ctx context.Context) {
 	var base, first uint64 // bytes appended, and last index, at the last snapshot
-	first = s.cfg.Dir.snapshot.Index
+	first = s.cfg.Dir.SnapshotAtOpen().Index
 	warnings := loglimit.New(repeatInterval, 1)
 	for {
 		select {

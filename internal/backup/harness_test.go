@@ -20,12 +20,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 )
 
 // emptyState returns what follows the header in the backup of an empty store.
 func emptyState(t *testing.T) []byte {
 	t.Helper()
-	dir, err := raftstore.OpenDir(t.TempDir(), "n1")
+	dir, err := datadir.Open(t.TempDir(), "n1")
 	check(t, err)
 	_, transport := raft.NewInmemTransport("")
 	store, err := raftstore.Open(raftstore.Config{

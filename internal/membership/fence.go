@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 )
 
 // ErrFenced is passed to OnRefused, and returned by OpenFence at every later start, if this
@@ -19,7 +20,7 @@ const FenceRemedy = "to rejoin the original cluster, empty this node's data dire
 
 // FencedBy describes the peer that has fenced the node with this data directory, or returns "".
 func FencedBy(dataDir string) (string, error) {
-	origin, err := raftstore.ReadOrigin(dataDir)
+	origin, err := datadir.ReadOrigin(dataDir)
 	if err != nil || origin.ClusterID == "" { // without a cluster of its own the node can still join
 		return "", err
 	}
@@ -46,7 +47,7 @@ type Fence struct {
 	intent Intent
 
 	mu     sync.Mutex // guards origin, and is held while it is written
-	origin raftstore.Origin
+	origin datadir.Origin
 }
 
 // OpenFence reads how the node bootstrapped. It returns ErrFenced if the node was fenced,
@@ -59,7 +60,7 @@ func OpenFence(dir Dir, intent Intent) (*Fence, error) {
 	f := &Fence{dir: dir, intent: intent, origin: origin}
 	self, promise := dir.Identity(), dir.Promise()
 	switch {
-	case promise.Founder != self.ServerID() || promise.ClusterID != self.ClusterID:
+	case promise.Bootstrapper != self.ServerID() || promise.ClusterID != self.ClusterID:
 		// The node is new, has joined its cluster, or was recovered.
 	case origin.ClusterID != self.ClusterID:
 		// An earlier version bootstrapped, so the current settings are the only evidence.
@@ -86,10 +87,10 @@ func (f *Fence) recordBootstrap(clusterID string) error {
 	if f.forbidsBootstrapLocked() {
 		return fmt.Errorf("cannot bootstrap: %s lists this node", f.origin.FencedBy)
 	}
-	return f.storeLocked(raftstore.Origin{ClusterID: clusterID, Implicit: f.intent == ImplicitlyAlone})
+	return f.storeLocked(datadir.Origin{ClusterID: clusterID, Implicit: f.intent == ImplicitlyAlone})
 }
 
-func (f *Fence) storeLocked(origin raftstore.Origin) error {
+func (f *Fence) storeLocked(origin datadir.Origin) error {
 	if err := f.dir.SetOrigin(origin); err != nil {
 		return err
 	}
@@ -112,7 +113,7 @@ func (f *Fence) disarmIfGrown(servers []raftstore.Server) error {
 	if !f.isArmedLocked() || countVoters(servers) < 2 {
 		return nil
 	}
-	return f.storeLocked(raftstore.Origin{ClusterID: f.origin.ClusterID})
+	return f.storeLocked(datadir.Origin{ClusterID: f.origin.ClusterID})
 }
 
 // handleListing handles a peer of another cluster that lists this node. If that fences the
@@ -121,14 +122,14 @@ func (f *Fence) handleListing(from peer.Identity, servers []raftstore.Server, st
 	by := fmt.Sprintf("node %s of cluster %s", from.Node, from.ClusterID)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.intent == ImplicitlyAlone && f.dir.Identity().ClusterID == "" && f.origin == (raftstore.Origin{}) {
-		return f.storeLocked(raftstore.Origin{FencedBy: by}) // nothing was served yet, so the node only waits
+	if f.intent == ImplicitlyAlone && f.dir.Identity().ClusterID == "" && f.origin == (datadir.Origin{}) {
+		return f.storeLocked(datadir.Origin{FencedBy: by}) // nothing was served yet, so the node only waits
 	}
 	if !f.isArmedLocked() || countVoters(servers) > 1 {
 		return nil
 	}
 	stop(fencedError(by))
-	return f.storeLocked(raftstore.Origin{ClusterID: f.origin.ClusterID, Implicit: true, FencedBy: by})
+	return f.storeLocked(datadir.Origin{ClusterID: f.origin.ClusterID, Implicit: true, FencedBy: by})
 }
 
 // waits returns why the node must not bootstrap, in the form of Membership.Waits, or "".

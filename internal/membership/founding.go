@@ -14,7 +14,7 @@ import (
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/internal/peer"
-	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 )
 
 // callTimeout bounds each call to another node. A call takes four round trips, and may wait for
@@ -98,13 +98,13 @@ func waitsToJoin(seen []gossip.Member) string {
 }
 
 // isCandidate says whether p is this node's own candidacy, and it was not abandoned.
-func (f *founding) isCandidate(p raftstore.Promise) bool {
-	return p.Founder == f.dir.Identity().ServerID() && !p.Abandoned
+func (f *founding) isCandidate(p datadir.Promise) bool {
+	return p.Bootstrapper == f.dir.Identity().ServerID() && !p.Abandoned
 }
 
 // hasPromised says whether p is a promise to another node, and it was not released.
-func (f *founding) hasPromised(p raftstore.Promise) bool {
-	return p.Founder != "" && !p.Abandoned && !f.isCandidate(p)
+func (f *founding) hasPromised(p datadir.Promise) bool {
+	return p.Bootstrapper != "" && !p.Abandoned && !f.isCandidate(p)
 }
 
 // eligibleNodes returns the processes of other nodes that could found a cluster with
@@ -154,14 +154,14 @@ func (f *founding) missingCondition(others []gossip.Member) string {
 
 // becomeCandidate makes this node a candidate, and stores that on disk. It stays one
 // until the candidacy is abandoned.
-func (f *founding) becomeCandidate() (raftstore.Promise, error) {
+func (f *founding) becomeCandidate() (datadir.Promise, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	self, promise := f.dir.Identity(), f.dir.Promise()
 	if f.hasPromised(promise) || f.isCandidate(promise) || self.ClusterID != "" {
 		return promise, nil // a call of another node has changed the promise in between
 	}
-	promise = raftstore.Promise{Founder: self.ServerID(), ClusterID: newClusterID()}
+	promise = datadir.Promise{Bootstrapper: self.ServerID(), ClusterID: newClusterID()}
 	if err := f.dir.SetPromise(promise); err != nil {
 		return promise, fmt.Errorf("store the candidacy: %w", err)
 	}
@@ -171,7 +171,7 @@ func (f *founding) becomeCandidate() (raftstore.Promise, error) {
 
 // runCandidacy collects promises. Then it founds the cluster, abandons the candidacy,
 // or leaves it for the next round.
-func (f *founding) runCandidacy(ctx context.Context, promise raftstore.Promise, others []gossip.Member) (string, error) {
+func (f *founding) runCandidacy(ctx context.Context, promise datadir.Promise, others []gossip.Member) (string, error) {
 	if !f.isCandidate(promise) {
 		return "", nil
 	}
@@ -186,7 +186,7 @@ func (f *founding) runCandidacy(ctx context.Context, promise raftstore.Promise, 
 }
 
 // foundCluster founds the cluster after enough promises were given.
-func (f *founding) foundCluster(promise raftstore.Promise) error {
+func (f *founding) foundCluster(promise datadir.Promise) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.dir.Promise() != promise || f.dir.Identity().ClusterID != "" {
@@ -301,7 +301,7 @@ func (f *founding) handlePromiseRequest(founder string, req promiseRequest) (pro
 	clusters := clusterIDs(f.processes())
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	asked := raftstore.Promise{Founder: founder, ClusterID: req.ClusterID}
+	asked := datadir.Promise{Bootstrapper: founder, ClusterID: req.ClusterID}
 	if f.dir.Promise() == asked {
 		return promiseAnswer{}, nil
 	}
@@ -339,7 +339,7 @@ func (f *founding) refusalReason(req promiseRequest, clusters []string) string {
 	case f.isCandidate(given):
 		return fmt.Sprintf("%s is trying to bootstrap a cluster itself", self.ServerID())
 	case f.hasPromised(given):
-		return fmt.Sprintf("%s has agreed to bootstrap cluster %s with %s", self.ServerID(), given.ClusterID, given.Founder)
+		return fmt.Sprintf("%s has agreed to bootstrap cluster %s with %s", self.ServerID(), given.ClusterID, given.Bootstrapper)
 	}
 	return ""
 }
@@ -356,7 +356,7 @@ func (f *founding) candidacyStatus(req statusRequest) statusAnswer {
 
 // collectPromises asks all others for a promise at the same time, and returns the names
 // of the nodes that gave it.
-func (f *founding) collectPromises(ctx context.Context, promise raftstore.Promise, others []gossip.Member) map[string]bool {
+func (f *founding) collectPromises(ctx context.Context, promise datadir.Promise, others []gossip.Member) map[string]bool {
 	granted := make(map[string]bool)
 	var mu sync.Mutex
 	var asking sync.WaitGroup
@@ -377,7 +377,7 @@ func (f *founding) collectPromises(ctx context.Context, promise raftstore.Promis
 }
 
 // requestPromise asks one node for its promise, and says whether it has given it.
-func (f *founding) requestPromise(ctx context.Context, promise raftstore.Promise, other gossip.Member) bool {
+func (f *founding) requestPromise(ctx context.Context, promise datadir.Promise, other gossip.Member) bool {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var answer promiseAnswer
@@ -394,17 +394,17 @@ func (f *founding) requestPromise(ctx context.Context, promise raftstore.Promise
 
 // askFounder asks the candidate to which this node gave its promise whether the
 // candidacy is over, and if so releases the promise.
-func (f *founding) askFounder(ctx context.Context, promise raftstore.Promise, seen []gossip.Member) (string, error) {
+func (f *founding) askFounder(ctx context.Context, promise datadir.Promise, seen []gossip.Member) (string, error) {
 	waits := fmt.Sprintf("for %s, with which it has agreed to bootstrap cluster %s; if that node is gone for good, empty the data directory of this one",
-		promise.Founder, promise.ClusterID)
-	founder, ok := currentProcesses(seen, serverID)[promise.Founder]
+		promise.Bootstrapper, promise.ClusterID)
+	founder, ok := currentProcesses(seen, serverID)[promise.Bootstrapper]
 	if !ok {
 		return waits, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var answer statusAnswer
-	err := f.peers.Call(ctx, founder.RaftAddr, promise.Founder, methodPromiseStatus, statusRequest{ClusterID: promise.ClusterID}, &answer)
+	err := f.peers.Call(ctx, founder.RaftAddr, promise.Bootstrapper, methodPromiseStatus, statusRequest{ClusterID: promise.ClusterID}, &answer)
 	if err != nil || !answer.Over {
 		return waits, nil
 	}
@@ -412,7 +412,7 @@ func (f *founding) askFounder(ctx context.Context, promise raftstore.Promise, se
 }
 
 // releasePromise marks the promise as abandoned, after its candidate has given up.
-func (f *founding) releasePromise(promise raftstore.Promise) error {
+func (f *founding) releasePromise(promise datadir.Promise) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.dir.Promise() != promise {

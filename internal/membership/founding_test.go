@@ -12,7 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/peer"
-	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 )
 
 // arena is a set of new nodes that try to found a cluster, in ticks. They see each
@@ -39,8 +39,8 @@ type seat struct {
 }
 
 type disk struct {
-	id           raftstore.Identity
-	promise      raftstore.Promise
+	id           datadir.Identity
+	promise      datadir.Promise
 	bootstrapped bool
 }
 
@@ -64,7 +64,7 @@ func (a *arena) chance(percent uint64, subject ...any) bool {
 func newArena(seed, nodes, expect int) *arena {
 	a := &arena{seed: seed, faults: true, founded: make(map[string]bool)}
 	for i := range nodes {
-		s := &seat{a: a, disk: disk{id: raftstore.Identity{Node: fmt.Sprintf("n%d", i), Incarnation: "x"}}}
+		s := &seat{a: a, disk: disk{id: datadir.Identity{Node: fmt.Sprintf("n%d", i), Incarnation: "x"}}}
 		a.nodes = append(a.nodes, s)
 		s.boot(expect)
 	}
@@ -105,21 +105,21 @@ func (s *seat) read() disk {
 	return s.disk
 }
 
-func (p *incarnate) Identity() raftstore.Identity      { return p.read().id }
-func (p *incarnate) Origin() (raftstore.Origin, error) { return raftstore.Origin{}, nil }
+func (p *incarnate) Identity() datadir.Identity      { return p.read().id }
+func (p *incarnate) Origin() (datadir.Origin, error) { return datadir.Origin{}, nil }
 
 func (p *incarnate) Seats() ([]string, error) { return nil, nil }
 
 func (p *incarnate) SetSeats([]string) error { return nil }
 
-func (p *incarnate) SetOrigin(raftstore.Origin) error { return nil }
+func (p *incarnate) SetOrigin(datadir.Origin) error { return nil }
 
 func (p *incarnate) HandlePredecessorDial(func(peer.Identity)) {}
 
-func (p *incarnate) Promise() raftstore.Promise { return p.read().promise }
-func (p *incarnate) Fresh() bool                { return !p.read().bootstrapped }
+func (p *incarnate) Promise() datadir.Promise { return p.read().promise }
+func (p *incarnate) Fresh() bool              { return !p.read().bootstrapped }
 
-func (p *incarnate) SetPromise(promise raftstore.Promise) error {
+func (p *incarnate) SetPromise(promise datadir.Promise) error {
 	return p.write(func(d *disk) { d.promise = promise })
 }
 
@@ -300,13 +300,13 @@ func TestAPromiseIsGivenOnce(t *testing.T) {
 			t.Errorf("%+v: %q", test, reason)
 		}
 	}
-	if err := f.releasePromise(raftstore.Promise{Founder: "n1/x", ClusterID: "c1"}); err != nil {
+	if err := f.releasePromise(datadir.Promise{Bootstrapper: "n1/x", ClusterID: "c1"}); err != nil {
 		t.Fatal(err)
 	}
 	if reason := ask("n2/x", "c3", 3); reason != "" {
 		t.Errorf("free, yet: %s", reason)
 	}
-	if err := f.releasePromise(raftstore.Promise{Founder: "n1/x", ClusterID: "c1"}); err != nil || f.dir.Promise().Founder != "n2/x" || f.dir.Promise().Abandoned {
+	if err := f.releasePromise(datadir.Promise{Bootstrapper: "n1/x", ClusterID: "c1"}); err != nil || f.dir.Promise().Bootstrapper != "n2/x" || f.dir.Promise().Abandoned {
 		t.Errorf("a late release freed another promise: %+v, %v", f.dir.Promise(), err)
 	}
 }

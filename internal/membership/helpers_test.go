@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -65,7 +66,7 @@ type config struct {
 type node struct {
 	w        *world
 	local    gossip.Local
-	promise  raftstore.Promise
+	promise  datadir.Promise
 	started  int64
 	status   string
 	handlers map[string]peer.CallHandler
@@ -280,10 +281,10 @@ func (g fakeGossip) Update(f func(*gossip.Local)) {
 
 type fakeDir struct{ *node }
 
-func (d fakeDir) Identity() raftstore.Identity {
+func (d fakeDir) Identity() datadir.Identity {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()
-	return raftstore.Identity{Node: d.local.Node, Incarnation: d.local.Incarnation, ClusterID: d.local.ClusterID}
+	return datadir.Identity{Node: d.local.Node, Incarnation: d.local.Incarnation, ClusterID: d.local.ClusterID}
 }
 
 func (d fakeDir) Fresh() bool {
@@ -303,26 +304,26 @@ func (d fakeDir) SetCluster(id string) error {
 	return nil
 }
 
-func (d fakeDir) Promise() raftstore.Promise {
+func (d fakeDir) Promise() datadir.Promise {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()
 	return d.promise
 }
 
-func (d fakeDir) SetPromise(p raftstore.Promise) error {
+func (d fakeDir) SetPromise(p datadir.Promise) error {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()
 	d.promise = p
 	return nil
 }
 
-func (d fakeDir) Origin() (raftstore.Origin, error) { return raftstore.Origin{}, nil }
+func (d fakeDir) Origin() (datadir.Origin, error) { return datadir.Origin{}, nil }
 
 func (d fakeDir) Seats() ([]string, error) { return nil, nil }
 
 func (d fakeDir) SetSeats([]string) error { return nil }
 
-func (d fakeDir) SetOrigin(raftstore.Origin) error { return nil }
+func (d fakeDir) SetOrigin(datadir.Origin) error { return nil }
 
 type fakePeers struct{ *node }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/internal/peer/peertest"
 	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 )
 
 // joint is a cluster of real components: Raft on bbolt, memberlist and the peer port.
@@ -38,7 +39,7 @@ type joint struct {
 
 // whole is one node of a joint.
 type whole struct {
-	dir    *raftstore.Dir
+	dir    *datadir.Dir
 	store  *raftstore.Store
 	gossip *gossip.Gossip
 	port   *peer.Port
@@ -65,7 +66,7 @@ func must[T any](value T, err error) func(*testing.T) T {
 func (j *joint) start(name, ip, path string) *whole {
 	t := j.t
 	t.Helper()
-	w := &whole{dir: must(raftstore.OpenDir(path, name))(t)}
+	w := &whole{dir: must(datadir.Open(path, name))(t)}
 	identity := func() peer.Identity { return peer.Identity(w.dir.Identity()) }
 	raftAddr := net.JoinHostPort(ip, "7701")
 	w.port = must(peer.Open(peer.Config{Network: j.peers.Host(ip), Addr: raftAddr, Identity: identity}))(t)

@@ -76,6 +76,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 )
 
 // Store is the part of the Raft store that membership uses.
@@ -94,13 +95,13 @@ type Store interface {
 
 // Dir is the part of the data directory that membership uses.
 type Dir interface {
-	Identity() raftstore.Identity
+	Identity() datadir.Identity
 	Fresh() bool
 	SetCluster(id string) error
-	Promise() raftstore.Promise
-	SetPromise(raftstore.Promise) error
-	Origin() (raftstore.Origin, error)
-	SetOrigin(raftstore.Origin) error
+	Promise() datadir.Promise
+	SetPromise(datadir.Promise) error
+	Origin() (datadir.Origin, error)
+	SetOrigin(datadir.Origin) error
 	Seats() ([]string, error)
 	SetSeats(ids []string) error
 }

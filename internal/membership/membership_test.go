@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 )
 
 const soon = 10 * time.Second
@@ -142,7 +143,7 @@ func TestWhoSeesAClusterPromisesNothing(t *testing.T) {
 		other.ClusterID, other.Fresh = "c0", false
 		w.start(t, other)
 		answer, err := n1.m.founding.handlePromiseRequest("n0/i-n0", promiseRequest{ClusterID: "c1", Expect: 3})
-		if err != nil || !strings.Contains(answer.Refused, "c0") || n1.promise.Founder != "" {
+		if err != nil || !strings.Contains(answer.Refused, "c0") || n1.promise.Bootstrapper != "" {
 			t.Errorf("answered %+v, %v; promised %+v", answer, err, n1.promise)
 		}
 	})
@@ -309,7 +310,7 @@ func TestANodeOfAnotherClusterStaysOut(t *testing.T) {
 var (
 	_ Store  = (*raftstore.Store)(nil)
 	_ Gossip = (*gossip.Gossip)(nil)
-	_ Dir    = (*raftstore.Dir)(nil)
+	_ Dir    = (*datadir.Dir)(nil)
 	_ Peers  = (*peer.Port)(nil)
 )
 
@@ -403,7 +404,7 @@ func TestANodeThatOnlyJoinsEndsItsCandidacy(t *testing.T) {
 		w := newWorld()
 		n1 := w.start(t, voter("n1"))
 		n1.kill(gossip.StatusDead)
-		n1.promise = raftstore.Promise{Founder: n1.id(), ClusterID: "c1"}
+		n1.promise = datadir.Promise{Bootstrapper: n1.id(), ClusterID: "c1"}
 		n2 := w.start(t, voter("n2"), func(c *Config) { c.Dir.(fakeDir).promise = n1.promise })
 		local := n1.said()
 		local.Expect = 0

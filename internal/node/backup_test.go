@@ -15,7 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/node/recovery"
-	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -394,7 +394,7 @@ func TestRecoveryIsRefusedWhereItIsNotNeeded(t *testing.T) {
 		edge := c.startNodeAt("edge", "10.0.0.8", config.Config{BootstrapExpect: 3, Edge: true})
 		c.awaitReady()
 		c.grantLease(edge, "web-1", time.Hour)
-		if _, err := c.openRecovery("n2"); !errors.Is(err, raftstore.ErrInUse) {
+		if _, err := c.openRecovery("n2"); !errors.Is(err, datadir.ErrInUse) {
 			t.Errorf("while it runs: %v", err)
 		}
 		stopped := c.anyFollower()

@@ -28,7 +28,7 @@ import (
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/node/leader"
 	"github.com/rollcall/rollcall/internal/peer/peertest"
-	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 )
 
 // cluster runs whole nodes in virtual time (a synctest bubble): with real Raft, real
@@ -207,7 +207,7 @@ func (c *cluster) openNode(host string, cfg config.Config, opts options) *Node {
 		if err == nil {
 			return n
 		}
-		held := errors.Is(err, raftstore.ErrInUse) || strings.Contains(err.Error(), "in use")
+		held := errors.Is(err, datadir.ErrInUse) || strings.Contains(err.Error(), "in use")
 		if !held || given != nil || tries == 60 {
 			c.t.Fatalf("open %s: %v", cfg.NodeID, err)
 		}

@@ -31,6 +31,7 @@ import (
 	"github.com/rollcall/rollcall/internal/node/space"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
 )
@@ -57,7 +58,7 @@ type Node struct {
 
 	// The parts, in the order in which they are opened.
 	listener    net.Listener
-	dir         *raftstore.Dir
+	dir         *datadir.Dir
 	fence       *membership.Fence
 	port        *peer.Port
 	gossip      *gossip.Gossip

@@ -30,6 +30,7 @@ import (
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/internal/telemetry"
 	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/watch"
@@ -102,7 +103,7 @@ func (n *Node) openHTTP() (err error) {
 }
 
 func (n *Node) openDir() (err error) {
-	if n.dir, err = raftstore.OpenDir(n.cfg.DataDir, n.cfg.NodeID); err != nil {
+	if n.dir, err = datadir.Open(n.cfg.DataDir, n.cfg.NodeID); err != nil {
 		return err
 	}
 	n.serverID = n.dir.Identity().ServerID()

@@ -43,7 +43,8 @@ raftstore/internal/raftlog: raftstore/internal/*
 raftstore/internal/election: raftstore/internal/*
 raftstore/internal/statedb: registry internal/boltpages raftstore/internal/*
 raftstore/internal/snapshots: raftstore/damage raftstore/internal/*
-raftstore: registry raftstore/damage raftstore/internal/*
+raftstore/datadir: registry raftstore/damage raftstore/internal/*
+raftstore: registry raftstore/damage raftstore/datadir raftstore/internal/*
 gossip/gossiptest internal/peer/peertest:
 gossip: gossip/gossiptest
 internal/sdk/callback internal/sdk/bootclock internal/sdk/private internal/sdk/defaultlog internal/sdk/holding:
@@ -95,18 +96,18 @@ api/dns api/consul: api api/consul/internal/* api/internal/* api/wire registry i
 internal/secret: api/wire
 internal/peer: internal/secret
 internal/collector: registry
-internal/membership: internal/advice gossip raftstore internal/peer
+internal/membership: internal/advice gossip raftstore raftstore/datadir internal/peer
 internal/tools/history: api/wire
 internal/backup: api/wire raftstore
 api/internal/scenario_test:
 internal/service: api api/wire internal/secret
 internal/node/audit internal/node/pulse: registry
-internal/node/forward internal/node/leader internal/node/recovery: api/wire raftstore registry internal/collector internal/peer
+internal/node/forward internal/node/leader internal/node/recovery: api/wire raftstore raftstore/datadir registry internal/collector internal/peer
 internal/node/lifecycle: gossip internal/peer
 internal/node/space: api api/wire raftstore registry internal/collector internal/membership internal/peer internal/advice
-internal/node/backups: api api/wire raftstore registry internal/backup internal/collector internal/node/forward internal/node/space
-internal/node/config: api api/consul api/dns api/wire gossip raftstore registry internal/backup internal/incident/* internal/membership internal/peer internal/secret
-internal/node: internal/node/* api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/catalog/ownhost internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/* internal/advice
+internal/node/backups: api api/wire raftstore raftstore/datadir registry internal/backup internal/collector internal/node/forward internal/node/space
+internal/node/config: api api/consul api/dns api/wire gossip raftstore/datadir registry internal/backup internal/incident/* internal/membership internal/peer internal/secret
+internal/node: internal/node/* api api/consul api/dns api/wire gossip raftstore raftstore/datadir registry registry/watch internal/catalog internal/catalog/ownhost internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/* internal/advice
 clientsdk/rollcalltest: api/wire clientsdk internal/node internal/node/config registry internal/sdk/*
 internal/agent/probe: clientsdk internal/catalog internal/sdk/*
 internal/agent/state: internal/agent/probe internal/catalog
@@ -125,7 +126,7 @@ internal/loadgen: internal/loadgen/driver internal/localcluster api/wire
 internal/tools/clustertest: internal/localcluster
 internal/tools/proxytest: internal/tools/clustertest
 internal/tools/lab: internal/tools/* internal/localcluster api/wire
-internal/tools/backdate: raftstore registry
+internal/tools/backdate: raftstore raftstore/datadir registry
 internal/tools/nemesis: internal/tools/* internal/localcluster api api/wire clientsdk internal/membership raftstore internal/sdk/*
 internal/cli/exit internal/cli/render: api/wire
 internal/cli/flagparse: internal/cli/*
@@ -139,7 +140,7 @@ internal/cli/query internal/cli/mail: internal/webhook internal/incident interna
 internal/cli/incidents internal/cli/status: internal/cli/* clientsdk api/wire internal/catalog internal/incident internal/sdk/* internal/advice
 internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node/recovery internal/secret internal/backup raftstore registry internal/sdk/* internal/advice
 internal/cli/bench: internal/cli/* internal/loadgen internal/sdk/credentials
-internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore raftstore/damage internal/catalog internal/membership internal/secret internal/backup internal/settings internal/sdk/* internal/advice
+internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore/datadir raftstore/damage internal/catalog internal/membership internal/secret internal/backup internal/settings internal/sdk/* internal/advice
 internal/cli/server: internal/cli/* api clientsdk internal/demo internal/node internal/node/config internal/settings internal/membership internal/secret internal/service internal/sdk/*
 internal/cli/agent: internal/cli/* api/consul api/wire internal/agent internal/agent/failover internal/agent/link internal/catalog internal/service internal/settings
 internal/cli: internal/cli/* clientsdk internal/settings internal/sdk/*

@@ -82,8 +82,8 @@ var promises = []struct {
 		"internal/node": "TestANodeThatDiffersEnds",
 	}},
 	{[]int{11}, "No amnesia", tests{
-		"raftstore": "TestDamageIsNeverSilent TestLostTransactionIsNoticed TestEveryByteInUse TestWrongFilesAreRefused",
-		"tests/e2e": "TestForeignAndDamagedDataDirectoriesAreRefused",
+		"raftstore/datadir": "TestDamageIsNeverSilent TestLostTransactionIsNoticed TestEveryByteInUse TestWrongFilesAreRefused",
+		"tests/e2e":         "TestForeignAndDamagedDataDirectoriesAreRefused",
 	}},
 	{[]int{12}, "Gossip decides nothing", tests{
 		"internal/membership": "TestFreshNodesFoundOneCluster TestAWipedDiskIsAnotherServer",

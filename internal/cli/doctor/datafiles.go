@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/raftstore/damage"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 )
 
 // checkContents verifies the files of a data directory that has all of them.
@@ -17,13 +17,13 @@ func checkContents(dir string) (out []finding) {
 		name   string
 		verify func(dir string) error
 	}{
-		{"log", raftstore.VerifyLog}, // only raft.db says whether there must be a journal
-		{"state", raftstore.VerifyState},
-		{"snapshot", raftstore.VerifySnapshot},
+		{"log", datadir.VerifyLog}, // only raft.db says whether there must be a journal
+		{"state", datadir.VerifyState},
+		{"snapshot", datadir.VerifySnapshot},
 	} {
 		err := part.verify(dir)
 		switch found, damaged := errors.AsType[*damage.Error](err); {
-		case err == nil, errors.Is(err, raftstore.ErrInUse):
+		case err == nil, errors.Is(err, datadir.ErrInUse):
 		case damaged && !errors.Is(err, os.ErrPermission):
 			out = append(out, finding{verdictFail, "data", strings.TrimSuffix(found.Error(), "; "+found.Remedy), found.Remedy})
 		default:

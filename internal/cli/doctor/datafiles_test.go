@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 )
 
 func TestDamagedFilesAreNamed(t *testing.T) {
@@ -23,7 +24,7 @@ func TestDamagedFilesAreNamed(t *testing.T) {
 				}
 			}
 			dir := t.TempDir()
-			d, err := raftstore.OpenDir(dir, "the-node")
+			d, err := datadir.Open(dir, "the-node")
 			must(err)
 			_, transport := raft.NewInmemTransport("a")
 			s, err := raftstore.Open(raftstore.Config{Dir: d, Transport: transport})

@@ -13,7 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
-	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 )
 
 var rollcall = clitest.Of(Commands)
@@ -228,7 +228,7 @@ func TestDoctorFindsProblems(t *testing.T) {
 
 func TestDoctorVerifiesTheLogOfAStoppedNode(t *testing.T) {
 	dir := t.TempDir()
-	d, err := raftstore.OpenDir(dir, "n1")
+	d, err := datadir.Open(dir, "n1")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/node/forward"
 	"github.com/rollcall/rollcall/internal/node/space"
 	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -32,7 +33,7 @@ type Node interface {
 // Config configures a Manager. All fields are required.
 type Config struct {
 	Node     Node
-	Dir      *raftstore.Dir
+	Dir      *datadir.Dir
 	Store    *raftstore.Store
 	Uplink   *forward.Uplink
 	Space    *space.Tracker

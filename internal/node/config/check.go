@@ -21,7 +21,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/receivers"
 	"github.com/rollcall/rollcall/internal/lib/fdlimit"
 	"github.com/rollcall/rollcall/internal/secret"
-	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -299,7 +299,7 @@ func (c *Config) checkSecretIsKept() error {
 		return nil
 	}
 	// A directory that cannot be read cannot be opened either, and is reported then.
-	secured, _ := raftstore.IsSecured(c.DataDir)
+	secured, _ := datadir.IsSecured(c.DataDir)
 	return requiref(!secured, "the data in %s belongs to a secured cluster, but this node has no secret: name it with --secret-file, "+
 		"or start once with --allow-no-secret to serve the data without tokens", c.DataDir)
 }

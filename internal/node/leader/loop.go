@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 )
@@ -43,7 +44,7 @@ type Config struct {
 
 	Terms     *Terms
 	Activity  *Activity
-	Dir       *raftstore.Dir
+	Dir       *datadir.Dir
 	Store     *raftstore.Store
 	Collector *collector.Collector
 	Route     Route

@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
@@ -41,7 +42,7 @@ func main() {
 }
 
 func run(path, node, address string, steps io.Reader) error {
-	dir, err := raftstore.OpenDir(path, node)
+	dir, err := datadir.Open(path, node)
 	if err != nil {
 		return err
 	}

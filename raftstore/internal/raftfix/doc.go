@@ -58,7 +58,7 @@
 //   - LeadsWithAHungDisk: a leader that cannot write keeps sending heartbeats (#503). Package watchdog,
 //     and stuckDetector for other hangs.
 //   - BootstrapsInTwoWrites: after a crash between them, the node has no cluster and cannot bootstrap
-//     one (no issue). Dir.undoInterruptedFounding.
+//     one (no issue). datadir.Dir.undoInterruptedBootstrap.
 //   - HidesTheConfigurationIndex: the Index of GetConfiguration is always 0 (no issue). Store.voteIndex.
 //   - ElectsNobodyBehindANonvoter: if only the demoted server has the entry of its demotion, it neither
 //     campaigns nor votes for the others, who may need its vote. Elector.HoldForNonvoter.

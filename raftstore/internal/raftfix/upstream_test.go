@@ -317,7 +317,7 @@ func TestUpstreamBootstrapsInTwoWrites(t *testing.T) {
 		t.Fatal("a bootstrap succeeded without its entry")
 	}
 	p.disk.fail("nothing")
-	expectFault(t, errors.Is(p.bootstrap(raft.Voter), raft.ErrCantBootstrap), "Dir.undoInterruptedFounding")
+	expectFault(t, errors.Is(p.bootstrap(raft.Voter), raft.ErrCantBootstrap), "datadir.Dir.undoInterruptedBootstrap")
 }
 
 func TestUpstreamHidesTheConfigurationIndex(t *testing.T) {

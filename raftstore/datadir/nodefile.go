@@ -1,4 +1,4 @@
-package raftstore
+package datadir
 
 import (
 	"bytes"
@@ -45,6 +45,10 @@ func (f nodeFile) owner() format.FileOwner {
 	return format.FileOwner{Node: f.Node, Incarnation: f.Incarnation}
 }
 
+func (f nodeFile) identity() Identity {
+	return Identity{Node: f.Node, Incarnation: f.Incarnation, ClusterID: f.ClusterID}
+}
+
 func (f nodeFile) encode() []byte {
 	f.Checksum = ""
 	f.Checksum = fmt.Sprintf("%08x", crc32.Checksum(f.marshal(), format.Castagnoli))
@@ -87,11 +91,12 @@ func hasOwnChecksum(b []byte) bool {
 }
 
 func readNodeFile(dir string) (nodeFile, error) {
-	path := filepath.Join(dir, nodeName)
+	path := filepath.Join(dir, NodeFileName)
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return nodeFile{}, err
 	}
+
 	f, err := decodeNodeFile(b)
 	if errors.Is(err, registry.ErrNewerRules) {
 		return f, &damage.Error{
@@ -106,8 +111,29 @@ func readNodeFile(dir string) (nodeFile, error) {
 }
 
 func (f nodeFile) write(dir string) error {
-	if err := durable.ReplaceFile(filepath.Join(dir, nodeName), f.encode()); err != nil {
-		return fmt.Errorf("write %s: %w", nodeName, err)
+	if err := durable.ReplaceFile(filepath.Join(dir, NodeFileName), f.encode()); err != nil {
+		return fmt.Errorf("write %s: %w", NodeFileName, err)
 	}
+	return nil
+}
+
+// update changes node.json on disk first, and then in memory.
+func (d *Dir) update(change func(*nodeFile) error) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	f := d.node
+	if err := change(&f); err != nil {
+		return err
+	}
+	if f == d.node {
+		return nil
+	}
+
+	err := d.disk.WriteInBackground("write "+NodeFileName, func() error { return f.write(d.path) })
+	if err != nil {
+		return err
+	}
+	d.node = f
 	return nil
 }

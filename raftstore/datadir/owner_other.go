@@ -1,6 +1,6 @@
 //go:build !unix
 
-package raftstore
+package datadir
 
 // restoreOwner does nothing: on this system, new files inherit their permissions.
 func restoreOwner(string) error { return nil }

@@ -1,4 +1,4 @@
-package raftstore
+package datadir
 
 import (
 	"errors"
@@ -50,7 +50,7 @@ func whileStopped(dir string, f func() error) error {
 }
 
 // VerifyLog verifies raft.db and its journal in a data directory, and changes nothing. It returns
-// a *damage.Error as OpenDir does, or ErrInUse if a running node prevents a verdict.
+// a *damage.Error as Open does, or ErrInUse if a running node prevents a verdict.
 func VerifyLog(dir string) error { return verifyOffline(dir, verifyLog) }
 
 func verifyLog(dir string) error {
@@ -70,7 +70,7 @@ const remedyRunning = "keep the node running, and check its disk: it replaces th
 	"needs it, and would not start with this one"
 
 // VerifySnapshot verifies the newest snapshot in a data directory, and changes nothing. It
-// returns a *damage.Error as OpenDir and Open do. The node may be running.
+// returns a *damage.Error as Open and raftstore.Open do. The node may be running.
 func VerifySnapshot(dir string) error {
 	var err error
 	for range 2 { // a running node may remove a snapshot while it is read

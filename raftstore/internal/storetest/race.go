@@ -1,6 +1,6 @@
 //go:build race
 
-package raftstore
+package storetest
 
 // raceDetector says that the race detector is on, which makes the tests ten times
 // slower.

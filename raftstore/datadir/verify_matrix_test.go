@@ -1,4 +1,4 @@
-package raftstore
+package datadir
 
 import (
 	"bytes"
@@ -41,7 +41,7 @@ type matrix struct {
 
 func newMatrix(t *testing.T, path, name string) *matrix {
 	t.Helper()
-	oneAtATime(t)
+	storetest.SkipWithRaceDetector(t)
 	d := openDir(t, path)
 	want, err := content(d)
 	must(t, err)
@@ -54,15 +54,6 @@ func newMatrix(t *testing.T, path, name string) *matrix {
 	}
 	must(t, os.WriteFile(file, sound, 0o600))
 	return &matrix{t: t, path: path, name: name, sound: sound, want: want, refused: make(map[string]int), harmless: make(map[string]int)}
-}
-
-// oneAtATime skips a test without concurrency and with thousands of cases if the race
-// detector is on.
-func oneAtATime(t *testing.T) {
-	t.Helper()
-	if raceDetector {
-		t.Skip("nothing in it runs side by side")
-	}
 }
 
 // try replaces the valid file with a damaged one. Either the directory is refused with
@@ -79,7 +70,7 @@ func (m *matrix) try(place, what string, harmed []byte) bool {
 	return true
 }
 
-// verify runs the first checks of OpenDir.
+// verify runs the first checks of Open.
 func (m *matrix) verify(file []byte) error {
 	own := format.FileOwner{Node: "n1", Incarnation: m.incarnation()}
 	r := bytes.NewReader(file)
@@ -103,7 +94,7 @@ func (m *matrix) opens(what string, harmed []byte) bool {
 	file := filepath.Join(m.path, m.name)
 	must(m.t, os.WriteFile(file, harmed, 0o600))
 	defer func() { must(m.t, os.WriteFile(file, m.sound, 0o600)) }()
-	d, err := OpenDir(m.path, "n1")
+	d, err := Open(m.path, "n1")
 	if err != nil {
 		m.remedied(what, err)
 		return false
@@ -381,7 +372,7 @@ func TestLengths(t *testing.T) {
 		m.try("longer", "a page more", append(bytes.Clone(m.sound), make([]byte, size)...))
 		m.done(300)
 		must(t, os.WriteFile(filepath.Join(path, name), nil, 0o600))
-		_, err := OpenDir(path, "n1")
+		_, err := Open(path, "n1")
 		m.remedied("empty", err)
 		if !strings.Contains(err.Error(), "is empty") {
 			t.Errorf("empty: %v", err)
@@ -464,19 +455,19 @@ func TestHeadOfSoundChecksum(t *testing.T) {
 			return nil
 		}))
 		must(t, db.Close())
-		_, err = OpenDir(path, "n1")
+		_, err = Open(path, "n1")
 		if err == nil {
 			t.Errorf("%s was opened", name)
 			continue
 		}
-		refused(t, err, file)
+		storetest.Refused(t, err, file)
 	}
 }
 
 // TestSoundPagesAreNotRefused: files that bbolt writes are accepted after any sequence
 // of writes and deletions.
 func TestSoundPagesAreNotRefused(t *testing.T) {
-	oneAtATime(t)
+	storetest.SkipWithRaceDetector(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		file := filepath.Join(t.TempDir(), "db")
 		db, err := boltfile.Open(file, 0)

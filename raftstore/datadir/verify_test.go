@@ -1,4 +1,4 @@
-package raftstore
+package datadir
 
 import (
 	"bytes"
@@ -6,15 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
@@ -25,10 +22,8 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
-	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
-	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -142,7 +137,7 @@ func TestDamageIsNeverSilent(t *testing.T) {
 // check opens a damaged directory, and says whether it was refused.
 func check(t *testing.T, path, name, harm string, want map[string]string) (refusal bool) {
 	t.Helper()
-	d, err := OpenDir(path, "n1")
+	d, err := Open(path, "n1")
 	if err != nil {
 		if e, ok := errors.AsType[*damage.Error](err); !ok || filepath.Base(e.Path) != name {
 			t.Errorf("%s, %s: refused with %v", name, harm, err)
@@ -234,8 +229,8 @@ func TestShortenedPagesAreRefused(t *testing.T) {
 			shorter := native.AppendUint16(nil, native.Uint16(sound[at+10:])-1)
 			_, err := f.WriteAt(shorter, int64(at+10))
 			must(t, err)
-			_, err = OpenDir(path, "n1")
-			refused(t, err, name)
+			_, err = Open(path, "n1")
+			storetest.Refused(t, err, name)
 			_, err = f.WriteAt(sound[at+10:at+12], int64(at+10))
 			must(t, err)
 		}
@@ -251,106 +246,8 @@ func TestLostTransactionIsNoticed(t *testing.T) {
 	must(t, err)
 	b[pageHeaderSize+48] ^= 1 // txid of meta 0
 	must(t, os.WriteFile(name, b, 0o600))
-	_, err = OpenDir(path, "n1")
-	refused(t, err, logName)
-}
-
-// copyOf copies files of a directory, so that older versions can be put back later.
-func copyOf(t *testing.T, path string, names ...string) (putBack func()) {
-	t.Helper()
-	kept := make(map[string][]byte)
-	for _, name := range names {
-		b, err := os.ReadFile(filepath.Join(path, name))
-		must(t, err)
-		kept[name] = b
-	}
-	return func() {
-		for name, b := range kept {
-			must(t, os.WriteFile(filepath.Join(path, name), b, 0o600))
-		}
-	}
-}
-
-func TestOlderLogIsRefused(t *testing.T) { synctest.Test(t, olderLogIsRefused) }
-
-func olderLogIsRefused(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "data")
-	s := openSingle(t, path)
-	fill(t, s, 3)
-	must(t, s.Close())
-	putBack := copyOf(t, path, logName)
-	s = openSingle(t, path)
-	fill(t, s, 6)
-	must(t, s.Close())
-	putBack()
-	_, err := OpenDir(path, "n1")
-	refused(t, err, logName)
-}
-
-func TestMissingSnapshotIsRefused(t *testing.T) { synctest.Test(t, missingSnapshotIsRefused) }
-
-func missingSnapshotIsRefused(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "data")
-	s := openSingle(t, path)
-	fill(t, s, 10)
-	trail(t, s, 2)
-	must(t, s.Snapshot())
-	must(t, s.Close())
-	must(t, os.RemoveAll(filepath.Join(path, snapshots.DirName)))
-	must(t, os.Mkdir(filepath.Join(path, snapshots.DirName), 0o700))
-	_, err := OpenDir(path, "n1")
-	refused(t, err, snapshots.DirName)
-}
-
-// trail sets how many entries a snapshot leaves in the log.
-func trail(t *testing.T, s *Store, n uint64) {
-	t.Helper()
-	must(t, s.reloadConfig(func(c *raft.ReloadableConfig) { c.TrailingLogs = n }))
-}
-
-// TestOlderStateDBIsReplaced puts back a state.db from before the newest snapshot. A crash
-// during the installation of that snapshot leaves the same files. Nothing is lost,
-// because the snapshot has the whole state.
-func TestOlderStateDBIsReplaced(t *testing.T) { synctest.Test(t, olderStateDBIsReplaced) }
-
-func olderStateDBIsReplaced(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "data")
-	s := openSingle(t, path)
-	fill(t, s, 3)
-	must(t, s.Close())
-	putBack := copyOf(t, path, statedb.FileName)
-	s = openSingle(t, path)
-	epochs := fill(t, s, 6)
-	trail(t, s, 2)
-	must(t, s.Snapshot())
-	propose(t, s, renew(epochs[5], 100))
-	want, index := digest(s)
-	must(t, s.Close())
-	putBack()
-	s = openSingle(t, path)
-	if got, at := digest(s); got != want || at != index {
-		t.Fatalf("digest %x at %d, want %x at %d", got, at, want, index)
-	}
-}
-
-func TestBrokenSnapshotIsRefused(t *testing.T) { synctest.Test(t, brokenSnapshotIsRefused) }
-
-func brokenSnapshotIsRefused(t *testing.T) {
-	for _, file := range []string{"meta.json", "state.bin"} {
-		path := filepath.Join(t.TempDir(), "data")
-		s := openSingle(t, path)
-		fill(t, s, 3)
-		must(t, s.Snapshot())
-		must(t, s.Close())
-		found, err := filepath.Glob(filepath.Join(path, snapshots.DirName, "*", file))
-		if err != nil || len(found) != 1 {
-			t.Fatalf("found %v, %v", found, err)
-		}
-		must(t, os.Truncate(found[0], 0))
-		if _, err = OpenDir(path, "n1"); err == nil {
-			t.Fatalf("opened with an empty %s", file)
-		}
-	}
+	_, err = Open(path, "n1")
+	storetest.Refused(t, err, logName)
 }
 
 // FuzzVerifyPages: verifying a file with any content neither panics nor runs for ever.
@@ -370,157 +267,22 @@ func FuzzVerifyPages(f *testing.F) {
 	})
 }
 
-// each calls try with damaged copies: one for every byte, one for every shorter length,
-// and one that is longer.
-func each(sound []byte, try func(what string, harmed []byte)) (cases int) {
-	for at := range sound {
-		harmed := bytes.Clone(sound)
-		harmed[at] ^= 1 << (at % 8)
-		try(fmt.Sprint("a bit of byte ", at), harmed)
-		try(fmt.Sprint(at, " bytes left"), sound[:at])
-	}
-	try("a byte more", append(bytes.Clone(sound), '\n'))
-	return 2*len(sound) + 1
-}
-
-// refusedWith checks that err names a file or directory and a remedy.
-func refusedWith(t *testing.T, what, named string, err error) {
-	t.Helper()
-	if err == nil {
-		t.Errorf("%s: opened", what)
-	} else if text := err.Error(); !strings.Contains(text, named) || !strings.Contains(text, "move the whole data directory away") {
-		t.Errorf("%s: refused without a remedy: %v", what, err)
-	}
-}
-
 // TestEveryByteOfNodeFile: a damaged node.json is refused, and the identity in it is
 // not guessed.
 func TestEveryByteOfNodeFile(t *testing.T) {
-	oneAtATime(t)
+	storetest.SkipWithRaceDetector(t)
 	path := made(t)
-	file := filepath.Join(path, nodeName)
+	file := filepath.Join(path, NodeFileName)
 	sound, err := os.ReadFile(file)
 	must(t, err)
-	cases := each(sound, func(what string, harmed []byte) {
+	cases := storetest.EachHarm(sound, func(what string, harmed []byte) {
 		must(t, os.WriteFile(file, harmed, 0o600))
-		_, err := OpenDir(path, "n1")
-		refusedWith(t, what, nodeName, err)
+		_, err := Open(path, "n1")
+		storetest.RefusedWith(t, what, NodeFileName, err)
 	})
 	must(t, os.WriteFile(file, sound, 0o600))
 	must(t, openDir(t, path).Close())
-	t.Logf("%s: %d refused", nodeName, cases)
-}
-
-// withSnapshot creates the directory of a node in that cluster which has taken a
-// snapshot and cut its log. It also returns the directory of the snapshot.
-func withSnapshot(t *testing.T, cluster string) (path, snapshot string) {
-	t.Helper()
-	path = filepath.Join(t.TempDir(), "data")
-	synctest.Test(t, func(t *testing.T) {
-		s := openSingle(t, path)
-		must(t, s.cfg.Dir.SetCluster(cluster))
-		propose(t, s, &registry.Serve{Term: s.Term(), ClusterID: cluster})
-		fill(t, s, 20)
-		trail(t, s, 2)
-		must(t, s.Snapshot())
-		must(t, s.Close())
-	})
-	found, err := filepath.Glob(filepath.Join(path, snapshots.DirName, "*"))
-	if err != nil || len(found) != 1 {
-		t.Fatalf("found %v, %v", found, err)
-	}
-	return path, found[0]
-}
-
-// TestEveryByteAroundASnapshot damages Raft's metadata of a snapshot, their checksum,
-// and the header and length of the snapshot.
-func TestEveryByteAroundASnapshot(t *testing.T) {
-	oneAtATime(t)
-	path, snapshot := withSnapshot(t, "c")
-	cases := 0
-	for name, part := range map[string]int{"meta.json": 1 << 20, "meta.crc": 1 << 20, "state.bin": 43} {
-		file := filepath.Join(snapshot, name)
-		sound, err := os.ReadFile(file)
-		must(t, err)
-		head, rest := sound[:min(part, len(sound))], sound[min(part, len(sound)):]
-		cases += each(head, func(what string, harmed []byte) {
-			must(t, os.WriteFile(file, append(bytes.Clone(harmed), rest...), 0o600))
-			_, err := OpenDir(path, "n1")
-			refusedWith(t, name+": "+what, filepath.Base(snapshot), err)
-		})
-		must(t, os.WriteFile(file, sound, 0o600))
-	}
-	must(t, openDir(t, path).Close())
-	t.Logf("%d refused", cases)
-}
-
-// TestSnapshotInNeedIsChecked: if state.db is older than the snapshot, the whole
-// snapshot is verified.
-func TestSnapshotInNeedIsChecked(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "data")
-	synctest.Test(t, func(t *testing.T) {
-		s := openSingle(t, path)
-		fill(t, s, 3)
-		must(t, s.machine.flush())
-		putBack := copyOf(t, path, statedb.FileName)
-		fill(t, s, 6)
-		must(t, s.Snapshot())
-		must(t, s.Close())
-		putBack()
-	})
-	found, _ := filepath.Glob(filepath.Join(path, snapshots.DirName, "*", "state.bin"))
-	sound, err := os.ReadFile(found[0])
-	must(t, err)
-	for at := 60; at < len(sound); at += 1 + len(sound)/50 {
-		harmed := bytes.Clone(sound)
-		harmed[at] ^= 4
-		must(t, os.WriteFile(found[0], harmed, 0o600))
-		d, err := OpenDir(path, "n1")
-		must(t, err)
-		_, transport := raft.NewInmemTransport("n1")
-		_, err = Open(Config{Dir: d, Transport: transport, Logger: slog.New(slog.DiscardHandler)})
-		refusedWith(t, fmt.Sprint("byte ", at), snapshots.DirName, err)
-		must(t, d.Close())
-	}
-	must(t, os.WriteFile(found[0], sound, 0o600))
-	synctest.Test(t, func(t *testing.T) { must(t, openSingle(t, path).Close()) })
-}
-
-// TestSwappedSnapshots: snapshots from a node of another cluster are refused, and this
-// node's log is not cut because of them.
-func TestSwappedSnapshots(t *testing.T) {
-	path, own := withSnapshot(t, "c")
-	_, other := withSnapshot(t, "d")
-	log, err := os.ReadFile(filepath.Join(path, logName))
-	must(t, err)
-	must(t, os.RemoveAll(own))
-	foreign := filepath.Join(filepath.Dir(own), "9-999999-1790000000000")
-	must(t, os.Rename(other, foreign))
-	_, err = OpenDir(path, "n1")
-	refusedWith(t, "foreign snapshots", filepath.Base(foreign), err)
-	if after, err := os.ReadFile(filepath.Join(path, logName)); err != nil || !bytes.Equal(after, log) {
-		t.Errorf("the log was changed (%v)", err)
-	}
-}
-
-// TestOlderNodeFile puts back a node.json from before the node belonged to a cluster.
-func TestOlderNodeFile(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "data")
-	synctest.Test(t, func(t *testing.T) {
-		s := openSingle(t, path)
-		putBack := copyOf(t, path, nodeName)
-		must(t, s.cfg.Dir.SetCluster("c"))
-		propose(t, s, &registry.Serve{Term: s.Term(), ClusterID: "c"})
-		fill(t, s, 1)
-		must(t, s.Close())
-		putBack()
-	})
-	d, err := OpenDir(path, "n1")
-	must(t, err)
-	_, transport := raft.NewInmemTransport("n1")
-	_, err = Open(Config{Dir: d, Transport: transport, Logger: slog.New(slog.DiscardHandler)})
-	refusedWith(t, "older node.json", nodeName, err)
-	must(t, d.Close())
+	t.Logf("%s: %d refused", NodeFileName, cases)
 }
 
 // The parts of bbolt's format that only the tests need; package boltpages has the others.

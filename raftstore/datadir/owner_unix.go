@@ -1,6 +1,6 @@
 //go:build unix
 
-package raftstore
+package datadir
 
 import (
 	"fmt"
@@ -36,7 +36,7 @@ func restoreOwner(dir string) error {
 	defer root.Close()
 	err = fs.WalkDir(root.FS(), ".", func(name string, e fs.DirEntry, err error) error {
 		top, _, _ := strings.Cut(name, "/")
-		if top = strings.TrimSuffix(top, durable.TempSuffix); top != nodeName && !slices.Contains(dataFiles, top) {
+		if top = strings.TrimSuffix(top, durable.TempSuffix); top != NodeFileName && !slices.Contains(dataFiles, top) {
 			return nil
 		}
 		if err != nil || !e.IsDir() && !e.Type().IsRegular() {

@@ -1,17 +1,17 @@
-package raftstore
+package datadir
 
 import (
 	"bytes"
-	"context"
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
-	"testing/synctest"
 
+	"github.com/rollcall/rollcall/raftstore/damage"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
-	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
@@ -44,7 +44,7 @@ func TestFirstStartIsDurableAndKept(t *testing.T) {
 	if d.SetCluster("c2") == nil {
 		t.Fatal("a second cluster was accepted")
 	}
-	p := Promise{Founder: "n1/x", ClusterID: "c1"}
+	p := Promise{Bootstrapper: "n1/x", ClusterID: "c1"}
 	must(t, d.SetPromise(p))
 	must(t, d.Close())
 	must(t, d.Close())
@@ -54,7 +54,7 @@ func TestFirstStartIsDurableAndKept(t *testing.T) {
 	if d.Identity() != id || d.Promise() != p {
 		t.Fatalf("after a restart: %+v, %+v", d.Identity(), d.Promise())
 	}
-	for _, name := range []string{logName, statedb.FileName, nodeName, snapshots.DirName} {
+	for _, name := range []string{logName, statedb.FileName, NodeFileName, snapshots.DirName} {
 		if _, err := os.Stat(filepath.Join(path, name)); err != nil {
 			t.Error(err)
 		}
@@ -73,7 +73,7 @@ func TestFirstStartSurvivesCrashes(t *testing.T) {
 		}
 		// A crash within a step leaves files like these.
 		must(t, os.WriteFile(filepath.Join(path, statedb.FileName+durable.TempSuffix), []byte("half"), 0o600))
-		must(t, os.WriteFile(filepath.Join(path, nodeName+durable.TempSuffix), nil, 0o600))
+		must(t, os.WriteFile(filepath.Join(path, NodeFileName+durable.TempSuffix), nil, 0o600))
 		d := openDir(t, path)
 		if d.Identity().Incarnation != f.Incarnation {
 			t.Errorf("after %d steps: another incarnation", steps)
@@ -86,7 +86,7 @@ func TestFirstStartSurvivesCrashes(t *testing.T) {
 
 func TestCrashBeforeTheFirstName(t *testing.T) {
 	path := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(path, nodeName+durable.TempSuffix), []byte("{"), 0o600))
+	must(t, os.WriteFile(filepath.Join(path, NodeFileName+durable.TempSuffix), []byte("{"), 0o600))
 	must(t, os.Mkdir(filepath.Join(path, "lost+found"), 0o700))
 	if !openDir(t, path).Fresh() {
 		t.Fatal("not a first start")
@@ -96,7 +96,7 @@ func TestCrashBeforeTheFirstName(t *testing.T) {
 func TestDirInUse(t *testing.T) {
 	path := t.TempDir()
 	d := openDir(t, path)
-	_, err := OpenDir(path, "n1")
+	_, err := Open(path, "n1")
 	if !errors.Is(err, ErrInUse) || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), "--data-dir") {
 		t.Fatalf("second opening: %v", err)
 	}
@@ -111,21 +111,21 @@ var wrongFiles = []struct {
 	harm  func(path, other string) error
 	named string
 }{
-	{"node.json missing", remove(nodeName), nodeName},
+	{"node.json missing", remove(NodeFileName), NodeFileName},
 	{"raft.db missing", remove(logName), logName},
 	{"state.db missing", remove(statedb.FileName), statedb.FileName},
 	{"snapshots missing", remove(snapshots.DirName), snapshots.DirName},
-	{"node.json emptied", empty(nodeName), nodeName},
+	{"node.json emptied", empty(NodeFileName), NodeFileName},
 	{"raft.db emptied", empty(logName), logName},
 	{"state.db emptied", empty(statedb.FileName), statedb.FileName},
 	{"raft.db foreign", foreign(logName), logName},
 	{"state.db foreign", foreign(statedb.FileName), statedb.FileName},
-	{"node.json foreign", foreign(nodeName), logName},
+	{"node.json foreign", foreign(NodeFileName), logName},
 	{"databases swapped", swap, logName},
-	{"node.json edited", edit, nodeName},
+	{"node.json edited", edit, NodeFileName},
 	{"raft.db is text", overwrite(logName, strings.Repeat("text ", 4000)), logName},
-	{"node.json is not JSON", overwrite(nodeName, "hello"), nodeName},
-	{"node.json of another format", overwrite(nodeName, string(nodeFile{Format: 9, Node: "n1"}.encode())), nodeName},
+	{"node.json is not JSON", overwrite(NodeFileName, "hello"), NodeFileName},
+	{"node.json of another format", overwrite(NodeFileName, string(nodeFile{Format: 9, Node: "n1"}.encode())), NodeFileName},
 	{"snapshots is a file", func(path, _ string) error {
 		return errors.Join(os.Remove(filepath.Join(path, snapshots.DirName)), os.WriteFile(filepath.Join(path, snapshots.DirName), nil, 0o600))
 	}, snapshots.DirName},
@@ -157,7 +157,7 @@ func swap(path, _ string) error {
 }
 
 func edit(path, _ string) error {
-	name := filepath.Join(path, nodeName)
+	name := filepath.Join(path, NodeFileName)
 	b, err := os.ReadFile(name)
 	return errors.Join(err, os.WriteFile(name, []byte(strings.Replace(string(b), `"cluster_id": ""`, `"cluster_id": "c9"`, 1)), 0o600))
 }
@@ -168,8 +168,8 @@ func TestWrongFilesAreRefused(t *testing.T) {
 			path := made(t)
 			must(t, w.harm(path, made(t)))
 			for range 2 { // the first attempt must not have repaired it
-				_, err := OpenDir(path, "n1")
-				refused(t, err, w.named)
+				_, err := Open(path, "n1")
+				storetest.Refused(t, err, w.named)
 			}
 		})
 	}
@@ -177,8 +177,8 @@ func TestWrongFilesAreRefused(t *testing.T) {
 
 func TestWrongNodeIsRefused(t *testing.T) {
 	path := made(t)
-	_, err := OpenDir(path, "n2")
-	refused(t, err, nodeName)
+	_, err := Open(path, "n2")
+	storetest.Refused(t, err, NodeFileName)
 	if !strings.Contains(err.Error(), "--node-id n1") {
 		t.Fatalf("no remedy in %v", err)
 	}
@@ -187,62 +187,12 @@ func TestWrongNodeIsRefused(t *testing.T) {
 func TestDirOfOthersIsRefused(t *testing.T) {
 	path := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(path, "thesis.tex"), nil, 0o600))
-	if _, err := OpenDir(path, "n1"); err == nil || !strings.Contains(err.Error(), "thesis.tex") {
+	if _, err := Open(path, "n1"); err == nil || !strings.Contains(err.Error(), "thesis.tex") {
 		t.Fatalf("got %v", err)
 	}
 	file := filepath.Join(path, "thesis.tex")
-	if _, err := OpenDir(file, "n1"); err == nil || !strings.Contains(err.Error(), "not a directory") {
+	if _, err := Open(file, "n1"); err == nil || !strings.Contains(err.Error(), "not a directory") {
 		t.Fatalf("got %v", err)
-	}
-}
-
-// TestFoundingCutShortIsBegunAgain: after a crash between Raft's first term and its
-// first entry, the node can found a cluster like a new one.
-func TestFoundingCutShortIsBegunAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		path := filepath.Join(t.TempDir(), "data")
-		d := openDir(t, path)
-		must(t, d.log.SetUint64([]byte(raftfix.KeyCurrentTerm), 1))
-		if d.Fresh() {
-			t.Error("fresh with a term")
-		}
-		must(t, d.Close())
-		s := openSingle(t, path) // founds a cluster if the directory has no Raft state
-		fill(t, s, 1)
-		must(t, s.Close())
-	})
-	path := filepath.Join(t.TempDir(), "data")
-	d := openDir(t, path)
-	must(t, d.log.SetUint64([]byte(raftfix.KeyCurrentTerm), 2))
-	must(t, d.Close())
-	if openDir(t, path).Fresh() {
-		t.Error("a term in which others may have been elected was forgotten")
-	}
-}
-
-// After the entry that raises the rules level, an older program refuses the data
-// directory because of its format. Before that, the directory stays as that program
-// left it.
-func TestTheDirectoryNamesItsRules(t *testing.T) {
-	path := t.TempDir()
-	s := openSingle(t, path)
-	fill(t, s, 3)
-	before, err := os.ReadFile(filepath.Join(path, nodeName))
-	must(t, err)
-	if !strings.Contains(string(before), `"format": 1,`) || strings.Contains(string(before), "rules") {
-		t.Errorf("at level 0 node.json is\n%s", before)
-	}
-	propose(t, s, &registry.SetRules{Level: 1})
-	after, err := os.ReadFile(filepath.Join(path, nodeName))
-	must(t, err)
-	if !strings.Contains(string(after), `"format": 2,`) || s.Rules() != 1 {
-		t.Errorf("at level %d node.json is\n%s", s.Rules(), after)
-	}
-	sum, _ := digest(s)
-	must(t, s.Close())
-	s = openSingle(t, path)
-	if again, _ := digest(s); again != sum || s.Rules() != 1 {
-		t.Errorf("after a restart the level is %d, the digest %x, want %x", s.Rules(), again, sum)
 	}
 }
 
@@ -253,34 +203,10 @@ func TestADirectoryOfANewerVersionIsRefusedByName(t *testing.T) {
 	must(t, err)
 	f.Format, f.Rules = nodeFormatRules, core.LatestRules+1
 	must(t, f.write(path))
-	_, err = OpenDir(path, "n1")
-	refused(t, err, nodeName)
+	_, err = Open(path, "n1")
+	storetest.Refused(t, err, NodeFileName)
 	if !errors.Is(err, registry.ErrNewerRules) || !strings.Contains(err.Error(), "written by a newer version of rollcall") {
 		t.Errorf("got %v", err)
-	}
-}
-
-// Nodes refuse a backup that they could not read. A backup with a lower rules level
-// does not lower that of the cluster.
-func TestBackupsAndRules(t *testing.T) {
-	older, newer := openSingle(t, t.TempDir()), openSingle(t, t.TempDir())
-	fill(t, older, 2)
-	propose(t, newer, &registry.SetRules{Level: 1})
-	fill(t, newer, 2)
-	stream, info := backupOf(t, newer)
-	if info.Rules != 1 {
-		t.Errorf("the backup says level %d", info.Rules)
-	}
-	if _, err := older.Upload(bytes.NewReader(stream)); !errors.Is(err, ErrBackup) || !strings.Contains(err.Error(), "upgrade them first") || !strings.Contains(err.Error(), "raise-rules") {
-		t.Errorf("a cluster of level 0 takes a backup of level 1: %v", err)
-	}
-	stream, _ = backupOf(t, older)
-	_, err := upload(t, newer, stream).Send(t.Context(), "c", func(ctx context.Context, piece []byte) (registry.Outcome, error) {
-		return newer.ProposePiece(piece).Wait()
-	})
-	must(t, err)
-	if newer.Rules() != 1 {
-		t.Errorf("after the restore of an older backup the level is %d", newer.Rules())
 	}
 }
 
@@ -288,8 +214,8 @@ func TestLeftoverOfAWipedDirectoryIsRecognized(t *testing.T) {
 	for _, name := range []string{caughtUpName, originName, securedName} {
 		path := t.TempDir()
 		must(t, os.WriteFile(filepath.Join(path, name), nil, 0o600))
-		_, err := OpenDir(path, "n1")
-		refused(t, err, nodeName)
+		_, err := Open(path, "n1")
+		storetest.Refused(t, err, NodeFileName)
 	}
 }
 
@@ -300,4 +226,13 @@ func FuzzNodeFile(f *testing.F) {
 			t.Errorf("%x is read as what would be %x", b, n.encode())
 		}
 	})
+}
+
+func TestInaccessibleFileIsNotCalledDamaged(t *testing.T) {
+	denied := &fs.PathError{Op: "open", Path: "/data/state.db", Err: syscall.EACCES}
+	for _, err := range []error{denied, damage.InFile("/data", statedb.FileName, denied)} {
+		if got := explainPermission(err, "/data").Error(); !strings.Contains(got, "chown -R") || strings.Contains(got, "damaged") {
+			t.Error(got)
+		}
+	}
 }

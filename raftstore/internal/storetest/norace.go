@@ -1,5 +1,5 @@
 //go:build !race
 
-package raftstore
+package storetest
 
 const raceDetector = false
