@@ -51,16 +51,27 @@ func (m *machine) postponesFlush() bool {
 
 // captureIfLarge captures the changes, or a part, if enough of them wait. The caller holds the lock.
 func (m *machine) captureIfLarge() {
-	size, history, step := m.replica.FlushSize(), m.replica.HistorySize(), m.flushBytes/flushSteps
-	if size < step || size-history < step && history < maxHistory*m.flushBytes && m.muchHistory.lasts(m.monotonicNow()) {
+	size, step := m.replica.FlushSize(), m.flushBytes/flushSteps
+	if size < step {
 		return
 	}
+
+	history := m.replica.HistorySize()
+	if size-history < step && m.historyMayWait(history) {
+		return
+	}
+
 	for m.capturePart() {
 		if size-history < m.flushBytes { // else the other changes cannot wait for further entries
 			return
 		}
 	}
 	m.captureLocked()
+}
+
+// historyMayWait reports whether so many bytes of history may stay in the replica for now.
+func (m *machine) historyMayWait(bytes int) bool {
+	return bytes < maxHistory*m.flushBytes && m.muchHistory.lasts(m.monotonicNow())
 }
 
 // capturePart captures a part of a long history, and reports whether another should follow. It gives up

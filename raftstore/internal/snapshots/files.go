@@ -41,7 +41,7 @@ func openFiles(dataDir string, logger hclog.Logger) (*raft.FileSnapshotStore, er
 // Newest returns the metadata of the newest snapshot; zero if there is none.
 func Newest(dataDir string) (raft.SnapshotMeta, error) {
 	path := filepath.Join(dataDir, DirName)
-	name, index, term, err := newestName(path)
+	name, err := newestName(path)
 	if err != nil || name == "" {
 		return raft.SnapshotMeta{}, err
 	}
@@ -55,7 +55,7 @@ func Newest(dataDir string) (raft.SnapshotMeta, error) {
 		return raft.SnapshotMeta{}, err
 	}
 
-	if len(list) == 0 || list[0].ID != name || list[0].Index != index || list[0].Term != term {
+	if len(list) == 0 || !matchesName(list[0], name) {
 		return raft.SnapshotMeta{}, damage.New(filepath.Join(path, name), "its meta.json is missing or damaged", nil)
 	}
 	return *list[0], damage.CheckPresent(filepath.Join(path, name, contentName))
@@ -75,11 +75,13 @@ func RemoveIncomplete(dataDir string) error {
 
 // newestName finds the newest snapshot by the names of the directories
 // (term-index-milliseconds).
-func newestName(path string) (name string, index, term uint64, err error) {
+func newestName(path string) (name string, err error) {
 	entries, err := os.ReadDir(path)
 	if err != nil {
-		return "", 0, 0, err
+		return "", err
 	}
+
+	var term, index uint64
 	for _, e := range entries {
 		t, i, ok := parseName(e.Name())
 		// Raft has the same order: term, index, name.
@@ -89,7 +91,13 @@ func newestName(path string) (name string, index, term uint64, err error) {
 			term = t
 		}
 	}
-	return name, index, term, nil
+	return name, nil
+}
+
+// matchesName reports whether metadata belongs to the directory of that name.
+func matchesName(meta *raft.SnapshotMeta, name string) bool {
+	term, index, _ := parseName(name)
+	return meta.ID == name && meta.Term == term && meta.Index == index
 }
 
 func parseName(name string) (term, index uint64, ok bool) {

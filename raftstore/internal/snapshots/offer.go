@@ -40,7 +40,10 @@ func (s *Store) takeOfferedSink(index, term uint64) raft.SnapshotSink {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	in := s.offered
-	if in == nil || in.request.LastLogIndex != index || in.request.LastLogTerm != term || in.sink == nil {
+	if in == nil || in.sink == nil {
+		return nil
+	}
+	if in.request.LastLogIndex != index || in.request.LastLogTerm != term {
 		return nil
 	}
 

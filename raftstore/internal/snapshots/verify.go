@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -24,7 +25,7 @@ const remedyCopy = "move the whole data directory away and start with an empty o
 // VerifyNewest makes the checks of Newest, Verify and VerifyCopy, but changes nothing in the data
 // directory. So the node may be running.
 func VerifyNewest(dataDir, clusterID, former string) error {
-	name, index, term, err := newestName(filepath.Join(dataDir, DirName))
+	name, err := newestName(filepath.Join(dataDir, DirName))
 	if err != nil || name == "" {
 		return err
 	}
@@ -35,7 +36,7 @@ func VerifyNewest(dataDir, clusterID, former string) error {
 	if err == nil {
 		err = json.Unmarshal(content, &meta)
 	}
-	if err != nil || meta.ID != name || meta.Index != index || meta.Term != term {
+	if err != nil || !matchesName(&meta, name) {
 		return damage.New(path, "its meta.json is missing or damaged", err)
 	}
 
@@ -72,7 +73,7 @@ func Verify(dataDir string, s raft.SnapshotMeta, clusterID, former string) error
 		return damage.New(path, "damaged", err)
 	case h.Index > s.Index || h.Length+uint64(len(h.Append(nil)))+crc32.Size != uint64(s.Size):
 		return damage.New(path, "damaged: its header or size does not match its meta.json", nil)
-	case clusterID != "" && h.ClusterID != "" && h.ClusterID != clusterID && h.ClusterID != former:
+	case clusterID != "" && !slices.Contains([]string{"", clusterID, former}, h.ClusterID):
 		return damage.New(path, fmt.Sprintf("belongs to cluster %s, not to %s", h.ClusterID, clusterID), nil)
 	}
 
