@@ -38,7 +38,8 @@ raftstore/damage raftstore/internal/journal raftstore/internal/failpoint raftsto
 raftstore/internal/watchdog raftstore/internal/durable: raftstore/internal/failpoint
 raftstore/internal/format: registry
 raftstore/internal/boltfile raftstore/internal/raftfix: internal/boltpages raftstore/internal/*
-raftstore/internal/replication raftstore/internal/storetest: raftstore/internal/*
+raftstore/internal/replication: raftstore/internal/*
+raftstore/internal/storetest: raftstore/damage raftstore/internal/*
 raftstore/internal/raftlog: raftstore/internal/*
 raftstore/internal/election: raftstore/internal/*
 raftstore/internal/statedb: registry internal/boltpages raftstore/internal/*
