@@ -24,7 +24,7 @@ MODULE=github.com/rollcall/rollcall
 
 # The packages of make test: the core, and three real nodes. They start in this order: first those
 # that compile in seconds and give early results, then the longest.
-: "${QUICK:=./api/wire ./gossip/... ./tests/cluster ./api ./raftstore/... ./internal/incident ./clientsdk ./registry/... \
+: "${QUICK:=./api/wire ./gossip/... ./tests/cluster ./api ./raftstore/... ./internal/boltpages ./internal/incident ./clientsdk ./registry/... \
 ./clientsdk/outbox ./internal/collector ./internal/node/leader ./internal/job ./internal/tools/planted}"
 # The longest packages of make test-all.
 : "${SLOWEST:=./internal/node ./internal/cli ./api}"
