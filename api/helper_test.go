@@ -34,15 +34,15 @@ type node struct {
 	*replicatest.Store // its Mu also guards the fields below
 	mono               time.Duration
 
-	fail    error // what every write answers with
-	await   error // what Await answers with
-	waiting error // what AwaitRevision answers with where it would wait
-	crowded bool
-	status  api.Status
-	members wire.Cluster
-	seen    []api.Consistency
-	panics  bool
-	hub     *watch.Hub
+	fail       error // what every write answers with
+	await      error // what Await answers with
+	waiting    error // what AwaitRevision answers with where it would wait
+	overloaded bool
+	status     api.Status
+	members    wire.Cluster
+	seen       []api.Consistency
+	panics     bool
+	hub        *watch.Hub
 
 	forwards bool // results are encoded and decoded, as between a leader and a follower
 
@@ -220,10 +220,10 @@ func (n *node) Await(ctx context.Context, level api.Consistency) error {
 }
 
 // crowd says whether renewals leave no room for anything else.
-func (n *node) crowd(crowded bool) {
+func (n *node) crowd(overloaded bool) {
 	n.Mu.Lock()
 	defer n.Mu.Unlock()
-	n.crowded = crowded
+	n.overloaded = overloaded
 }
 
 // becomes says what the node is from now on.
@@ -233,10 +233,10 @@ func (n *node) becomes(status api.Status) {
 	n.status = status
 }
 
-func (n *node) Crowded() bool {
+func (n *node) Overloaded() bool {
 	n.Mu.Lock()
 	defer n.Mu.Unlock()
-	return n.crowded
+	return n.overloaded
 }
 
 func (n *node) AwaitRevision(_ context.Context, revision uint64) error {

@@ -15,9 +15,9 @@ import (
 // at a time. Each has its own context, as in the HTTP server. The log commits at once.
 func BenchmarkBeat(b *testing.B) {
 	for _, callers := range []int{1, 64, 512} {
-		for _, patience := range []time.Duration{0, 2 * time.Second} {
-			b.Run(fmt.Sprintf("callers=%d/patience=%v", callers, patience), func(b *testing.B) {
-				c := running(b, Config{Patience: patience, MaxLinger: time.Nanosecond})
+		for _, timeout := range []time.Duration{0, 2 * time.Second} {
+			b.Run(fmt.Sprintf("callers=%d/timeout=%v", callers, timeout), func(b *testing.B) {
+				c := running(b, Config{Timeout: timeout, MaxLinger: time.Nanosecond})
 				var left atomic.Int64
 				left.Store(int64(b.N))
 				b.ReportAllocs()

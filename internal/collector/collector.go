@@ -53,8 +53,8 @@ var (
 	// a length that is not a multiple of registry.BeatSize.
 	ErrTooLarge = errors.New("the batch of heartbeats is too large or incomplete")
 
-	errStopped  = fmt.Errorf("%w: this node is stopping", ErrNotSent)
-	errPatience = errors.New("the request has waited too long")
+	errStopped = fmt.Errorf("%w: this node is stopping", ErrNotSent)
+	errTimeout = errors.New("the request has waited too long")
 )
 
 // Commit is the position of a batch in the log.
@@ -151,9 +151,9 @@ type Config struct {
 	// Refusal returns an error while the sink is known to commit nothing. New requests get it at once,
 	// so that their retries do not fill the queues. It must be cheap. Default: no refusal.
 	Refusal func() error
-	// Patience is how long any request waits at most, whatever its context permits; 0
+	// Timeout is how long any request waits at most, whatever its context permits; 0
 	// means without limit. It costs less than a context with a deadline.
-	Patience time.Duration
+	Timeout time.Duration
 }
 
 func (c *Config) withDefaults() {
@@ -180,7 +180,7 @@ func (c *Config) withDefaults() {
 type Collector struct {
 	cfg    Config
 	wake   chan struct{} // capacity 1: there may be something to send
-	timers sync.Pool     // of *time.Timer, for Config.Patience
+	timers sync.Pool     // of *time.Timer, for Config.Timeout
 
 	mu          sync.Mutex // guards the fields below and the waiting units
 	attached    *attachment
@@ -292,7 +292,7 @@ func (c *Collector) refuseAll() {
 
 func refuseUnits(units []*unit, err error) {
 	for _, u := range units {
-		u.answer(nil, Commit{}, err)
+		u.respond(nil, Commit{}, err)
 	}
 }
 

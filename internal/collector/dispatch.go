@@ -141,9 +141,9 @@ func (c *Collector) finishBatch(f *flight, results []registry.Result, commit Com
 	}
 	for _, u := range c.endFlight(f, err) {
 		if err != nil {
-			u.answer(nil, Commit{}, err)
+			u.respond(nil, Commit{}, err)
 		} else {
-			u.answer(u.ownResults(results), commit, nil)
+			u.respond(u.ownResults(results), commit, nil)
 		}
 	}
 }

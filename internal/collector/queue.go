@@ -30,7 +30,7 @@ type unit struct {
 	reply func([]registry.Result, Commit, error)
 
 	callbacks []callback  // for single beats from BeatLater
-	patience  *time.Timer // calls expireCallbacks; nil if no timer is set
+	timeout   *time.Timer // calls expireCallbacks; nil if no timer is set
 	toNotify  []callback  // the callbacks to call when the unit is answered
 
 	waiters   int   // number of callbacks and of callers that wait for done
@@ -164,8 +164,8 @@ func (u *unit) beatResult(ticket int) (registry.BeatResult, Commit, error) {
 	return u.results[0].Beats[ticket], Commit{Index: u.commit.Index, Revision: u.commit.Revision, WaitEnded: u.waitEnded}, nil
 }
 
-// answer gives the outcome to all callers that wait for the unit.
-func (u *unit) answer(results []registry.Result, commit Commit, err error) {
+// respond gives the outcome to all callers that wait for the unit.
+func (u *unit) respond(results []registry.Result, commit Commit, err error) {
 	if u.reply != nil {
 		u.reply(results, commit, err)
 		return

@@ -14,7 +14,7 @@ import (
 // Beat renews one lease. The caller has verified that the epoch belongs to the id that
 // the client named. Beat returns the result when the renewal is committed. It returns
 // ErrOverloaded if too many beats are waiting, and ErrNoLeader if ctx or
-// Config.Patience ends first. In that case the renewal may still be committed.
+// Config.Timeout ends first. In that case the renewal may still be committed.
 func (c *Collector) Beat(ctx context.Context, epoch, seq uint64) (registry.BeatResult, Commit, error) {
 	u, ticket, err := c.joinBeat(epoch, seq)
 	if err != nil {
@@ -186,21 +186,21 @@ func (c *Collector) enqueueFrame(u *unit, due time.Time) error {
 // awaitDone returns nil when done is closed, or the reason why the caller must stop
 // waiting.
 func (c *Collector) awaitDone(ctx context.Context, done <-chan struct{}) error {
-	var patience <-chan time.Time
-	if c.cfg.Patience > 0 {
+	var timeout <-chan time.Time
+	if c.cfg.Timeout > 0 {
 		timer := c.timers.Get().(*time.Timer)
-		timer.Reset(c.cfg.Patience)
+		timer.Reset(c.cfg.Timeout)
 		defer c.timers.Put(timer)
 		defer timer.Stop()
-		patience = timer.C
+		timeout = timer.C
 	}
 	select {
 	case <-done:
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", ErrNoLeader, context.Cause(ctx))
-	case <-patience:
-		return fmt.Errorf("%w: %w", ErrNoLeader, errPatience)
+	case <-timeout:
+		return fmt.Errorf("%w: %w", ErrNoLeader, errTimeout)
 	}
 }
 
@@ -216,7 +216,7 @@ func (c *Collector) abandonRequest(u *unit, ticket int, err error) {
 
 // abandonRequestLocked is abandonRequest for callers that hold the lock.
 func (c *Collector) abandonRequestLocked(u *unit, ticket int, err error) {
-	timedOut := errors.Is(err, errPatience) || errors.Is(err, context.DeadlineExceeded)
+	timedOut := errors.Is(err, errTimeout) || errors.Is(err, context.DeadlineExceeded)
 	if timedOut && u.queue == &c.renewals && c.attached.sink != nil && c.attached.failures == 0 {
 		u.timedOut = append(u.timedOut, ticket)
 		return
@@ -241,9 +241,9 @@ func (c *Collector) abandonLocked(u *unit) {
 	}
 }
 
-// beatUnitsPerPatience is into how many units the single beats of one Config.Patience
+// beatUnitsPerTimeout is into how many units the single beats of one Config.Timeout
 // are divided while there is no leader.
-const beatUnitsPerPatience = 8
+const beatUnitsPerTimeout = 8
 
 // BeatWaiter receives the results of beats from BeatLater.
 type BeatWaiter interface {
@@ -261,7 +261,7 @@ type callback struct {
 
 // BeatLater is Beat for callers with many beats at a time. It does not block, and
 // passes the result to w. All these beats in one unit share a timer, which limits the
-// wait of the first one to Config.Patience. So that the others can wait nearly as long,
+// wait of the first one to Config.Timeout. So that the others can wait nearly as long,
 // a unit accepts no more beats after an eighth of that time.
 //
 // Until due, which may be zero, the beat waits for other requests.
@@ -282,8 +282,8 @@ func (c *Collector) joinWithCallback(epoch, seq uint64, due time.Time, w BeatWai
 		return err
 	}
 	u.callbacks = append(u.callbacks, callback{w, token, ticket})
-	if u.patience == nil && c.cfg.Patience > 0 {
-		u.patience = time.AfterFunc(c.cfg.Patience, func() { c.expireCallbacks(u) })
+	if u.timeout == nil && c.cfg.Timeout > 0 {
+		u.timeout = time.AfterFunc(c.cfg.Timeout, func() { c.expireCallbacks(u) })
 	}
 	return nil
 }
@@ -291,20 +291,20 @@ func (c *Collector) joinWithCallback(epoch, seq uint64, due time.Time, w BeatWai
 // beatUnitIsOld says whether the unit of single beats has waited too long to accept
 // more.
 func (c *Collector) beatUnitIsOld() bool {
-	return c.beatUnit != nil && c.cfg.Patience > 0 && time.Since(c.beatUnit.since) > c.cfg.Patience/beatUnitsPerPatience
+	return c.beatUnit != nil && c.cfg.Timeout > 0 && time.Since(c.beatUnit.since) > c.cfg.Timeout/beatUnitsPerTimeout
 }
 
-// expireCallbacks calls the callbacks of a unit that has waited for Config.Patience
+// expireCallbacks calls the callbacks of a unit that has waited for Config.Timeout
 // with an error.
 func (c *Collector) expireCallbacks(u *unit) {
 	c.mu.Lock()
 	lost := u.takeCallbacks()
 	for _, l := range lost {
-		c.abandonRequestLocked(u, l.ticket, errPatience)
+		c.abandonRequestLocked(u, l.ticket, errTimeout)
 	}
 	c.mu.Unlock()
 	for _, l := range lost {
-		l.waiter.BeatDone(l.token, registry.BeatResult{}, Commit{}, fmt.Errorf("%w: %w", ErrNoLeader, errPatience))
+		l.waiter.BeatDone(l.token, registry.BeatResult{}, Commit{}, fmt.Errorf("%w: %w", ErrNoLeader, errTimeout))
 	}
 }
 
@@ -312,11 +312,11 @@ func (c *Collector) expireCallbacks(u *unit) {
 // the lock, and must call the callbacks after it has released it. Beats that join the
 // unit later start a new timer.
 func (u *unit) takeCallbacks() []callback {
-	if u.patience != nil {
-		u.patience.Stop()
+	if u.timeout != nil {
+		u.timeout.Stop()
 	}
 	told := u.callbacks
-	u.callbacks, u.patience = nil, nil
+	u.callbacks, u.timeout = nil, nil
 	return told
 }
 

@@ -214,7 +214,7 @@ func TestCallerLeavesInFlight(t *testing.T) {
 // TestAllLeave: a unit is removed when all its callers have given up, even if there is
 // no sink.
 func TestAllLeave(t *testing.T) {
-	bubble(t, Config{Patience: time.Second}, func(t *testing.T, b *bench) {
+	bubble(t, Config{Timeout: time.Second}, func(t *testing.T, b *bench) {
 		for i := range 100 {
 			b.beat(b.ctx, uint64(i), 1)
 		}
@@ -293,13 +293,13 @@ func lost(t *testing.T, answers ...<-chan answer) {
 	}
 }
 
-// TestLaterLosesPatience: a beat is given up in time, and is not sent to a leader that
+// TestLaterTimesOut: a beat is given up in time, and is not sent to a leader that
 // comes later.
-func TestLaterLosesPatience(t *testing.T) {
-	bubble(t, Config{Patience: time.Second}, func(t *testing.T, b *bench) {
+func TestLaterTimesOut(t *testing.T) {
+	bubble(t, Config{Timeout: time.Second}, func(t *testing.T, b *bench) {
 		one := b.later(1, 1)
 		<-time.After(100 * time.Millisecond)
-		two := b.later(2, 1) // joins the same unit, which is younger than an eighth of the patience
+		two := b.later(2, 1) // joins the same unit, which is younger than an eighth of the timeout
 		<-time.After(400 * time.Millisecond)
 		three := b.later(3, 1)
 		blocked(t, one)
@@ -320,7 +320,7 @@ func TestLaterLosesPatience(t *testing.T) {
 // TestLaterIsToldWhenItsUnitWaitsOn: other callers may keep a unit in the queue, so
 // that its callbacks can time out several times.
 func TestLaterIsToldWhenItsUnitWaitsOn(t *testing.T) {
-	bubble(t, Config{Patience: time.Second}, func(t *testing.T, b *bench) {
+	bubble(t, Config{Timeout: time.Second}, func(t *testing.T, b *bench) {
 		one := b.later(1, 1)
 		<-time.After(900 * time.Millisecond)
 		b.beat(b.ctx, 2, 1) // keeps the unit in the queue

@@ -8,7 +8,7 @@ import (
 func TestTimedOutRenewalsGoToTheSlowSinkOnly(t *testing.T) {
 	for _, then := range []string{"commits", "fails", "is replaced"} {
 		t.Run("the sink "+then, func(t *testing.T) {
-			bubble(t, Config{MaxInFlight: 1, Patience: time.Second}, func(t *testing.T, b *bench) {
+			bubble(t, Config{MaxInFlight: 1, Timeout: time.Second}, func(t *testing.T, b *bench) {
 				h := newHand()
 				b.Attach(h, false)
 				b.await(b.ctx)

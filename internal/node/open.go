@@ -229,7 +229,7 @@ func (n *Node) openStore() (err error) {
 func (n *Node) openForwarding() error {
 	limits := n.cfg.APILimits()
 	n.collector = collector.New(collector.Config{
-		Patience: quorumTimeout, MayLinger: n.joinsLongQueue, MayDefer: n.isCrowdAck, Refusal: n.refuseWhileFrozen,
+		Timeout: quorumTimeout, MayLinger: n.joinsLongQueue, MayDefer: n.isCrowdAck, Refusal: n.refuseWhileFrozen,
 		MaxCommandBytes: int(limits.WriteBytes()), Memory: n.cfg.Memory,
 	})
 	n.route = forward.NewRoute(n.collector)

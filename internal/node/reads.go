@@ -71,7 +71,7 @@ func (n *Node) leaderReadIndex(ctx context.Context, linearizable bool) (uint64, 
 	if term == 0 {
 		return 0, apiError{fmt.Errorf("%s does not serve as leader", n.cfg.NodeID), api.ErrNoLeader}
 	}
-	if n.Crowded() {
+	if n.Overloaded() {
 		return 0, toAPIError(fmt.Errorf("%w: too many renewals are waiting on %s", collector.ErrOverloaded, n.cfg.NodeID))
 	}
 	if !linearizable && n.mayServeReads() && n.store.HoldsLease(term) {

@@ -208,6 +208,6 @@ func (l *laterBeat) BeatDone(token uint64, r registry.BeatResult, at collector.C
 	}
 }
 
-// Crowded tells whether so many renewals wait that everything else is refused. Refusing reads
+// Overloaded tells whether so many renewals wait that everything else is refused. Refusing reads
 // would not help renewals that wait for a frozen disk.
-func (n *Node) Crowded() bool { return !n.WaitsForDisk() && n.collector.ShedsCommands() }
+func (n *Node) Overloaded() bool { return !n.WaitsForDisk() && n.collector.ShedsCommands() }

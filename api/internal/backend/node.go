@@ -37,9 +37,9 @@ type Node interface {
 	// View calls its argument with the replica, which must not be kept. mono is the
 	// time of the view by the process clock.
 	View(func(r *registry.Replica, mono time.Duration))
-	// Crowded tells whether so many renewals wait that the node should begin no other
+	// Overloaded tells whether so many renewals wait that the node should begin no other
 	// request.
-	Crowded() bool
+	Overloaded() bool
 	// Await returns when this replica has applied everything that the leader had
 	// committed at the time of the call.
 	Await(ctx context.Context, level Consistency) error

@@ -18,7 +18,7 @@ import (
 
 // RefuseWhenCrowded returns ErrOverloaded while renewals leave no time for other requests.
 func (s *Service) RefuseWhenCrowded() error {
-	if s.Node.Crowded() {
+	if s.Node.Overloaded() {
 		return fmt.Errorf("%w: too many renewals are waiting", backend.ErrOverloaded)
 	}
 	return nil

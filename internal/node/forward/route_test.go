@@ -42,7 +42,7 @@ func TestRoute(t *testing.T) {
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := NewRoute(collector.New(collector.Config{Patience: time.Second}))
+				r := NewRoute(collector.New(collector.Config{Timeout: time.Second}))
 				ctx, stop := context.WithCancel(t.Context())
 				defer stop()
 				go r.collector.Run(ctx)

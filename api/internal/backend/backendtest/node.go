@@ -93,6 +93,6 @@ func (*Node) Beats(_ context.Context, _ string, beats registry.Beats) ([]registr
 func (*Node) ID() string                                       { return "n1" }
 func (n *Node) Hub() *watch.Hub                                { return n.Events }
 func (*Node) Status() backend.Status                           { return backend.Status{Leader: "n1", StalenessKnown: true} }
-func (*Node) Crowded() bool                                    { return false }
+func (*Node) Overloaded() bool                                 { return false }
 func (*Node) Await(context.Context, backend.Consistency) error { return nil }
 func (*Node) AwaitRevision(context.Context, uint64) error      { return nil }
