@@ -145,7 +145,7 @@ func (n *node) run(t testing.TB) {
 
 func (n *node) ID() string { return "n1" }
 
-func (n *node) Do(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, error) {
+func (n *node) Do(ctx context.Context, cmd registry.Command, opts api.CommitOptions) (registry.Result, error) {
 	if ctx.Value(http.ServerContextKey) == nil {
 		n.unbrought.Add(1)
 	}
@@ -157,7 +157,9 @@ func (n *node) Do(ctx context.Context, cmd registry.Command, taken func()) (regi
 	if n.fail != nil {
 		return registry.Result{}, n.fail
 	}
-	defer taken()
+	if opts.OnQueued != nil {
+		defer opts.OnQueued()
+	}
 
 	if n.overtaking != nil {
 		n.apply(n.overtaking)

@@ -336,10 +336,10 @@ type stuck struct {
 	let chan struct{}
 }
 
-func (s stuck) Do(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, error) {
+func (s stuck) Do(ctx context.Context, cmd registry.Command, opts api.CommitOptions) (registry.Result, error) {
 	select {
 	case <-s.let:
-		return s.node.Do(ctx, cmd, taken)
+		return s.node.Do(ctx, cmd, opts)
 	case <-ctx.Done():
 		return registry.Result{}, fmt.Errorf("%w: %w", api.ErrNoLeader, ctx.Err())
 	}

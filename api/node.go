@@ -10,6 +10,8 @@ import (
 type (
 	// Node is the node whose clients this package serves.
 	Node = backend.Node
+	// CommitOptions are the options of Node.Do.
+	CommitOptions = backend.CommitOptions
 	// BeatWaiter receives the results of Node.BeatLater.
 	BeatWaiter = backend.BeatWaiter
 	// BackgroundWaiter is the BeatWaiter of a heartbeat that holds up no other request.

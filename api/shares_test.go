@@ -135,7 +135,7 @@ func TestSlowUploadsFillOnlyTheirTenantsShare(t *testing.T) {
 // stalledNode never commits a command or reaches a revision.
 type stalledNode struct{ *node }
 
-func (n stalledNode) Do(ctx context.Context, _ registry.Command, _ func()) (registry.Result, error) {
+func (n stalledNode) Do(ctx context.Context, _ registry.Command, _ api.CommitOptions) (registry.Result, error) {
 	return registry.Result{}, n.AwaitRevision(ctx, 0)
 }
 
@@ -173,10 +173,10 @@ type countingNode struct {
 	waiting *atomic.Int32
 }
 
-func (n countingNode) Do(ctx context.Context, c registry.Command, queued func()) (registry.Result, error) {
+func (n countingNode) Do(ctx context.Context, c registry.Command, opts api.CommitOptions) (registry.Result, error) {
 	n.waiting.Add(1)
 	defer n.waiting.Add(-1)
-	return n.stalledNode.Do(ctx, c, queued)
+	return n.stalledNode.Do(ctx, c, opts)
 }
 
 func TestRedeliveriesFillOnlyTheirTenantsShare(t *testing.T) {

@@ -53,7 +53,7 @@ const (
 
 // Node is the part of api.Node that this package uses.
 type Node interface {
-	Do(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, error)
+	Do(ctx context.Context, cmd registry.Command, opts api.CommitOptions) (registry.Result, error)
 	Beat(ctx context.Context, ns, id string, epoch, seq uint64) (registry.BeatResult, uint64, error)
 	View(func(r *registry.Replica, mono time.Duration))
 	Await(ctx context.Context, level api.Consistency) error

@@ -51,7 +51,7 @@ func runNode(t *testing.T, f func(*testNode)) {
 
 func (n *testNode) apply(cmd registry.Command) registry.Result { return n.Apply(cmd).Results[0] }
 
-func (n *testNode) Do(_ context.Context, cmd registry.Command, _ func()) (registry.Result, error) {
+func (n *testNode) Do(_ context.Context, cmd registry.Command, _ api.CommitOptions) (registry.Result, error) {
 	return n.apply(cmd), nil
 }
 

@@ -266,7 +266,7 @@ func (s *Server) commitNodePlan(ctx context.Context, p *nodePlan) error {
 		own := &p.updates[count].txn
 		txn.If, txn.Then, size = append(txn.If, own.If...), append(txn.Then, own.Then...), size+registry.CommandSize(own)
 	}
-	result, err := s.node.Do(ctx, &txn, func() {})
+	result, err := s.node.Do(ctx, &txn, api.CommitOptions{})
 	for _, u := range p.updates[:count] {
 		u.audit(ctx, result.Code, err)
 	}

@@ -20,7 +20,7 @@ import (
 // fullNode refuses every command.
 type fullNode struct{ *testNode }
 
-func (fullNode) Do(context.Context, registry.Command, func()) (registry.Result, error) {
+func (fullNode) Do(context.Context, registry.Command, api.CommitOptions) (registry.Result, error) {
 	return registry.Result{}, api.ErrDiskFull
 }
 

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -182,9 +183,9 @@ type countingNode struct {
 	commands int
 }
 
-func (c *countingNode) Do(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, error) {
+func (c *countingNode) Do(ctx context.Context, cmd registry.Command, opts api.CommitOptions) (registry.Result, error) {
 	c.commands++
-	return c.testNode.Do(ctx, cmd, taken)
+	return c.testNode.Do(ctx, cmd, opts)
 }
 
 func TestCatalogRegistrationIsAtomic(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
@@ -349,7 +350,7 @@ func (s *Server) commitUpdate(ctx context.Context, updates ...*update) error {
 	case registry.CommandSize(&txn) > maxUpdateBytes:
 		return badRequest("Registration too large: it changes more than %d MiB of records: send the checks of fewer services", maxUpdateBytes>>20)
 	}
-	result, err := s.node.Do(ctx, &txn, func() {})
+	result, err := s.node.Do(ctx, &txn, api.CommitOptions{})
 	for _, u := range updates {
 		u.audit(ctx, result.Code, err)
 	}

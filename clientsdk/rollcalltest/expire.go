@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -49,7 +50,7 @@ func (s *Server) expire(namespace, id string) error {
 		if err != nil {
 			return err
 		}
-		if result, err := s.node.Do(ctx, command, func() {}); err != nil || result.Buried > 0 {
+		if result, err := s.node.Do(ctx, command, api.CommitOptions{}); err != nil || result.Buried > 0 {
 			return err
 		}
 	}

@@ -248,14 +248,14 @@ func TestOldest(t *testing.T) {
 	})
 }
 
-// TestTaken: taken is called when the command has its place in the queue, before it is
+// TestOnQueued: onQueued is called when the command has its place in the queue, before it is
 // committed. It is not called for a refused command.
-func TestTaken(t *testing.T) {
+func TestOnQueued(t *testing.T) {
 	bubble(t, Config{MaxCommands: 1}, func(t *testing.T, b *bench) {
 		told := 0
 		for range 2 {
 			b.call(func() answer {
-				_, _, err := b.ProposeInOrder(b.ctx, grant("a"), func() { told++ })
+				_, _, err := b.ProposeInOrder(b.ctx, grant("a"), 0, func() { told++ })
 				return answer{err: err}
 			})
 		}

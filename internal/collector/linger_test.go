@@ -1,7 +1,6 @@
 package collector
 
 import (
-	"context"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -9,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/lib/groupcommit"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -19,7 +17,11 @@ func (b *bench) linger(ms time.Duration) {
 	synctest.Wait()
 }
 
-func inCrowd(b *bench) context.Context { return groupcommit.WithStep(b.ctx, 25*time.Millisecond) }
+// doInStorm proposes a command with a step of 25 ms, as a session does in a reconnect storm.
+func (b *bench) doInStorm(cmd registry.Command) {
+	go func() { _, _, _ = b.ProposeInOrder(b.ctx, cmd, 25*time.Millisecond, nil) }()
+	synctest.Wait()
+}
 
 // TestLinger checks when the first batch is sent.
 func TestLinger(t *testing.T) {
@@ -42,11 +44,11 @@ func TestLinger(t *testing.T) {
 		{"in a frame, too", true, func(b *bench) { b.forward(&registry.Contend{}) }, 5 * time.Millisecond},
 		{"but not on an idle follower", false, func(b *bench) { b.do(b.ctx, &registry.Contend{}) }, 0},
 		{"a deferred command", false, func(b *bench) { b.do(b.ctx, &registry.Ack{}) }, deferStep},
-		{"a command whose caller expects others", true, func(b *bench) { b.do(inCrowd(b), grant("a")) }, 25 * time.Millisecond},
-		{"on a follower, too", false, func(b *bench) { b.do(inCrowd(b), grant("a")); b.do(inCrowd(b), grant("b")) }, 25 * time.Millisecond},
-		{"the shorter step counts", true, func(b *bench) { b.do(b.ctx, &registry.Ack{}); b.do(inCrowd(b), grant("a")) }, 25 * time.Millisecond},
-		{"in either order", true, func(b *bench) { b.do(inCrowd(b), grant("a")); b.do(b.ctx, &registry.Ack{}) }, 25 * time.Millisecond},
-		{"the last of a crowd takes it along", true, func(b *bench) { b.do(inCrowd(b), grant("a")); b.do(b.ctx, grant("b")) }, 0},
+		{"a command whose caller expects others", true, func(b *bench) { b.doInStorm(grant("a")) }, 25 * time.Millisecond},
+		{"on a follower, too", false, func(b *bench) { b.doInStorm(grant("a")); b.doInStorm(grant("b")) }, 25 * time.Millisecond},
+		{"the shorter step counts", true, func(b *bench) { b.do(b.ctx, &registry.Ack{}); b.doInStorm(grant("a")) }, 25 * time.Millisecond},
+		{"in either order", true, func(b *bench) { b.doInStorm(grant("a")); b.do(b.ctx, &registry.Ack{}) }, 25 * time.Millisecond},
+		{"the last of a storm takes it along", true, func(b *bench) { b.doInStorm(grant("a")); b.do(b.ctx, grant("b")) }, 0},
 		{"is not deferred again", true, func(b *bench) { b.forward(&registry.Ack{}) }, 0},
 		{"delays no command", true, func(b *bench) { b.do(b.ctx, &registry.Ack{}); b.do(b.ctx, grant("a")) }, 0},
 		{"delays no beat", true, func(b *bench) { b.do(b.ctx, &registry.Ack{}); b.beat(b.ctx, 1, 1) }, 0},

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/lib/groupcommit"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -68,26 +67,27 @@ func (c *Collector) BeatsBy(ctx context.Context, ns string, beats registry.Beats
 	if len(beats)%registry.BeatSize != 0 || beats.Len() > c.cfg.MaxGroup {
 		return nil, Commit{}, fmt.Errorf("%w: %d bytes", ErrTooLarge, len(beats))
 	}
-	result, commit, err := c.propose(ctx, &registry.Renew{NS: ns, Beats: beats}, due, func() {})
+	result, commit, err := c.propose(ctx, &registry.Renew{NS: ns, Beats: beats}, due, 0, nil)
 	return result.Beats, commit, err
 }
 
 // Propose proposes one command, and returns its result when it is committed. If the
 // error is ErrNoLeader, but not ErrNotSent, the command may have been committed.
 func (c *Collector) Propose(ctx context.Context, cmd registry.Command) (registry.Result, Commit, error) {
-	return c.ProposeInOrder(ctx, cmd, func() {})
+	return c.ProposeInOrder(ctx, cmd, 0, nil)
 }
 
 // ProposeInOrder is Propose for callers whose further commands must come after this
-// one. It calls taken when the command has its place in the queue, which is before it
-// is committed. A change of the leader may change the order. See also [groupcommit.WithStep].
-func (c *Collector) ProposeInOrder(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, Commit, error) {
-	return c.propose(ctx, cmd, time.Time{}, taken)
+// one. It calls onQueued, unless that is nil, when the command has its place in the queue.
+// A change of the leader may change the order.
+//
+// If step is positive, the command waits for others until the wall clock shows a multiple of it.
+func (c *Collector) ProposeInOrder(ctx context.Context, cmd registry.Command, step time.Duration, onQueued func()) (registry.Result, Commit, error) {
+	return c.propose(ctx, cmd, time.Time{}, step, onQueued)
 }
 
-func (c *Collector) propose(ctx context.Context, cmd registry.Command, due time.Time, taken func()) (registry.Result, Commit, error) {
+func (c *Collector) propose(ctx context.Context, cmd registry.Command, due time.Time, step time.Duration, onQueued func()) (registry.Result, Commit, error) {
 	u := c.newCommandUnit(cmd)
-	step := groupcommit.Step(ctx)
 	if c.cfg.MayDefer != nil && c.cfg.MayDefer(cmd) {
 		step = deferStep
 	}
@@ -100,7 +100,9 @@ func (c *Collector) propose(ctx context.Context, cmd registry.Command, due time.
 	if err != nil {
 		return registry.Result{}, Commit{}, err
 	}
-	taken()
+	if onQueued != nil {
+		onQueued()
+	}
 	if err := c.awaitDone(ctx, u.done); err != nil {
 		c.abandonRequest(u, 0, err)
 		return registry.Result{}, Commit{}, err

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/node/config"
@@ -173,7 +174,7 @@ func TestSlowCommitsKeepUpWithSteadyExpiry(t *testing.T) {
 		for i := range time.Duration(leases) {
 			grants.Go(func() {
 				grant := &registry.Grant{NS: "default", ID: fmt.Sprint(int(i)), TTL: uint32((ttl + i*apart).Milliseconds())}
-				if _, err := r.Do(c.t.Context(), grant, func() {}); err != nil {
+				if _, err := r.Do(c.t.Context(), grant, api.CommitOptions{}); err != nil {
 					c.t.Error(err)
 				}
 			})

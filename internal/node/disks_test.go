@@ -143,7 +143,7 @@ func TestWaiterLearnsOfItsTurnWhileDisksAreFull(t *testing.T) {
 		c.startThreeNodes()
 		sleep(spaceSeen)
 		contend := func(id string) (registry.Result, error) {
-			return c.anyFollower().Do(c.t.Context(), &registry.Contend{Grant: registry.Grant{NS: "default", ID: id, Key: id, TTL: 600_000}, Limit: 1}, func() {})
+			return c.anyFollower().Do(c.t.Context(), &registry.Contend{Grant: registry.Grant{NS: "default", ID: id, Key: id, TTL: 600_000}, Limit: 1}, api.CommitOptions{})
 		}
 		if result, err := contend("job:a"); err != nil || result.Code != core.OK {
 			c.t.Fatal(result.Code, err)

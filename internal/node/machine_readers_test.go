@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -22,7 +23,7 @@ func (c *cluster) grantMachine(node, address string, ttl time.Duration) (web *le
 	id := catalog.MachineID(node)
 	spec := (&catalog.Service{Service: "web", Port: 80}).LeaseSpec(address)
 	spec.Parent = lease.Parent{ID: id, Epoch: c.registerInstance(id, catalog.AgentService, ttl).Epoch}
-	granted, err := c.awaitLeader().Do(c.t.Context(), &registry.Grant{NS: wire.DefaultNS, ID: "web@" + node, Spec: spec}, func() {})
+	granted, err := c.awaitLeader().Do(c.t.Context(), &registry.Grant{NS: wire.DefaultNS, ID: "web@" + node, Spec: spec}, api.CommitOptions{})
 	if err != nil || granted.Code != core.OK {
 		c.t.Fatalf("grant of web@%s: %v, %v", node, granted.Code, err)
 	}
@@ -74,7 +75,7 @@ func TestReadersSeeTheServicesOfAgentsAsInstances(t *testing.T) {
 		web := c.grantMachine("b", "10.1.0.2", 2*time.Minute)
 		expect(wire.StatusOK, wire.Counts{Alive: 2}, 0, "10.1.0.1:80", "10.1.0.2:80")
 		fail := &registry.Patch{NS: web.NS, ID: web.ID, Epoch: web.Epoch, State: new(lease.Draining), Check: &lease.CheckResult{Critical: true}}
-		if _, err := r.Do(c.t.Context(), fail, func() {}); err != nil {
+		if _, err := r.Do(c.t.Context(), fail, api.CommitOptions{}); err != nil {
 			c.t.Fatal(err)
 		}
 		sleep(10 * time.Second)

@@ -17,15 +17,14 @@ import (
 // requests within 2 s.
 const quorumTimeout = 1900 * time.Millisecond
 
-// Do commits one command and returns when this node has applied it. It calls taken as
-// soon as the command has its place in the queue: a later command comes after it.
-func (n *Node) Do(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, error) {
+// Do commits one command and returns when this node has applied it.
+func (n *Node) Do(ctx context.Context, cmd registry.Command, opts api.CommitOptions) (registry.Result, error) {
 	reserved, err := n.space.Admit(cmd)
 	if err != nil {
 		return registry.Result{}, err
 	}
 	defer n.space.Release(reserved)
-	result, commit, err := n.collector.ProposeInOrder(ctx, cmd, taken)
+	result, commit, err := n.collector.ProposeInOrder(ctx, cmd, opts.Step, opts.OnQueued)
 	if err != nil {
 		return result, toAPIError(n.blameRules(err))
 	}
@@ -33,7 +32,7 @@ func (n *Node) Do(ctx context.Context, cmd registry.Command, taken func()) (regi
 }
 
 func (n *Node) commit(ctx context.Context, c registry.Command) (registry.Result, error) {
-	return n.Do(ctx, c, func() {})
+	return n.Do(ctx, c, api.CommitOptions{})
 }
 
 // joinsLongQueue reports whether a command joins the queue of a lock behind other waiters. It can

@@ -109,7 +109,7 @@ internal/node/space: api api/wire raftstore registry internal/collector internal
 internal/node/backups: api api/wire raftstore raftstore/datadir registry internal/backup internal/collector internal/node/forward internal/node/space
 internal/node/config: api api/consul api/dns api/wire gossip raftstore/datadir registry internal/backup internal/incident/* internal/membership internal/peer internal/secret
 internal/node: internal/node/* api api/consul api/dns api/wire gossip raftstore raftstore/datadir registry registry/watch internal/catalog internal/catalog/ownhost internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/* internal/advice
-clientsdk/rollcalltest: api/wire clientsdk internal/node internal/node/config registry internal/sdk/*
+clientsdk/rollcalltest: api api/wire clientsdk internal/node internal/node/config registry internal/sdk/*
 internal/agent/probe: clientsdk internal/catalog internal/sdk/*
 internal/agent/state: internal/agent/probe internal/catalog
 internal/agent/failover: api/wire clientsdk internal/sdk/*

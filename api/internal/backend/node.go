@@ -19,11 +19,8 @@ import (
 type Node interface {
 	// ID is the node id.
 	ID() string
-	// Do commits a command and returns when this node has applied it. It calls taken
-	// once the command has its place among the commands of this node, which are
-	// applied in that order as long as the leader stays the same. When Do fails before
-	// that, it does not call taken.
-	Do(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, error)
+	// Do commits a command and returns when this node has applied it.
+	Do(ctx context.Context, cmd registry.Command, opts CommitOptions) (registry.Result, error)
 	// Beat renews one lease, and also returns the revision of the registry. When the
 	// beat is refused, this node has applied the command that is the reason. Beat
 	// returns within 2 s, whatever the context says.
@@ -65,6 +62,17 @@ type Node interface {
 	// Restore reads a backup and makes it the state of the cluster. A backup of another
 	// cluster needs force. Restore returns when this node has the new state.
 	Restore(ctx context.Context, backup io.Reader, force bool) (wire.Restored, error)
+}
+
+// CommitOptions are the options of Node.Do. The zero value commits a command at once.
+type CommitOptions struct {
+	// Step lets the command wait until the wall clock shows a multiple of it, because others are
+	// about to follow. Each entry of the log costs a sync on every node, so it pays to share one.
+	Step time.Duration
+	// OnQueued is called once the command has its place among the commands of this node, which are
+	// applied in that order as long as the leader stays the same. It is not called if Do fails
+	// before that. It may be nil.
+	OnQueued func()
 }
 
 // BeatWaiter receives the results of BeatLater.

@@ -110,7 +110,7 @@ func (s *Service) completePatch(ctx context.Context, from netip.Addr, p *registr
 		if t, ok := ctx.Value(turnKey{}).(*Turn); ok {
 			t.await()
 		}
-		result, err := s.Node.Do(ctx, &registry.Patch{NS: p.NS, ID: p.ID, Epoch: p.Epoch}, func() {})
+		result, err := s.Node.Do(ctx, &registry.Patch{NS: p.NS, ID: p.ID, Epoch: p.Epoch}, backend.CommitOptions{})
 		if err != nil {
 			return lease.Spec{}, err
 		}

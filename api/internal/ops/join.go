@@ -37,7 +37,7 @@ func (s *Service) Join(ctx context.Context, l *Registration, f *params.Members, 
 			cmd.Rooms.Grants, places = append(cmd.Rooms.Grants, *c), append(places, i)
 		}
 	}
-	result, err := s.commitGrant(ctx, l.Who, device, cmd)
+	result, err := s.commitGrant(ctx, l, device, cmd)
 	if err != nil {
 		return wire.Joined{}, err
 	}

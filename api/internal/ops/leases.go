@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
@@ -36,6 +37,8 @@ type Registration struct {
 	Key        string // the Idempotency-Key
 	MadeID     bool   // the client named no id; a contender's id gets the name of its lock as a prefix
 	OnlyAbsent bool   // an id that is alive is not taken over
+	// Step lets the grant of RegisterLease or Join wait for others; see backend.CommitOptions.
+	Step time.Duration
 	// Admit is asked once the registration is known to be valid; nil admits it.
 	Admit func() error
 }
@@ -48,7 +51,7 @@ func (s *Service) RegisterLease(ctx context.Context, l *Registration, f *params.
 	if err != nil {
 		return grant, false, err
 	}
-	result, err := s.commitGrant(ctx, l.Who, cmd, proposed)
+	result, err := s.commitGrant(ctx, l, cmd, proposed)
 	if err != nil {
 		return grant, false, err
 	}
@@ -98,16 +101,16 @@ func (s *Service) admitRegistration(ctx context.Context, l *Registration, f *par
 }
 
 // commitGrant commits a command whose result is that of a grant, and returns its refusal as an error.
-func (s *Service) commitGrant(ctx context.Context, who access.Caller, cmd *registry.Grant, proposed registry.Command) (registry.Result, error) {
-	result, err := s.Commit(ctx, proposed)
-	s.Access.AuditGrant(who, cmd, &result, err)
+func (s *Service) commitGrant(ctx context.Context, l *Registration, cmd *registry.Grant, proposed registry.Command) (registry.Result, error) {
+	result, err := s.commitWith(ctx, proposed, backend.CommitOptions{Step: l.Step})
+	s.Access.AuditGrant(l.Who, cmd, &result, err)
 	if err != nil {
 		return result, err
 	}
 	if err := s.refusedGrant(cmd, &result); err != nil {
 		return result, err
 	}
-	s.endIfBanned(ctx, who, result.Lease.Epoch)
+	s.endIfBanned(ctx, l.Who, result.Lease.Epoch)
 	s.RTTs.Forget(result.ReplacedEpoch)
 	return result, nil
 }

@@ -303,5 +303,5 @@ func (s *Service) RecordRedelivery(ctx context.Context, who access.Caller, box c
 	defer write.End()
 	ctx, cancel := context.WithTimeout(ctx, backend.WriteTimeout)
 	defer cancel()
-	_, _ = s.Node.Do(ctx, cmd, queued)
+	_, _ = s.Node.Do(ctx, cmd, backend.CommitOptions{OnQueued: queued})
 }

@@ -94,12 +94,16 @@ func New(c Config) (*Service, error) {
 
 // Commit commits a command. Where the context has a turn, it waits for it.
 func (s *Service) Commit(ctx context.Context, cmd registry.Command) (registry.Result, error) {
-	t, ok := ctx.Value(turnKey{}).(*Turn)
-	if !ok {
-		return s.Node.Do(ctx, cmd, func() {})
+	return s.commitWith(ctx, cmd, backend.CommitOptions{})
+}
+
+// commitWith is Commit with options. A turn replaces opts.OnQueued.
+func (s *Service) commitWith(ctx context.Context, cmd registry.Command, opts backend.CommitOptions) (registry.Result, error) {
+	if t, ok := ctx.Value(turnKey{}).(*Turn); ok {
+		t.await()
+		opts.OnQueued = t.pass
 	}
-	t.await()
-	return s.Node.Do(ctx, cmd, t.pass)
+	return s.Node.Do(ctx, cmd, opts)
 }
 
 // CommitFor commits a command about a lease or mailbox, and returns its refusal as an error.

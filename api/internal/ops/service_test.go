@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -16,9 +17,9 @@ type recorder struct {
 	ids []string
 }
 
-func (r *recorder) Do(_ context.Context, cmd registry.Command, taken func()) (registry.Result, error) {
+func (r *recorder) Do(_ context.Context, cmd registry.Command, opts backend.CommitOptions) (registry.Result, error) {
 	r.ids = append(r.ids, cmd.(*registry.Leave).ID)
-	taken()
+	opts.OnQueued()
 	return registry.Result{}, nil
 }
 

@@ -1,12 +1,10 @@
 package session
 
 import (
-	"context"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/admission"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/groupcommit"
 )
 
 // arrivalRequests is how many requests of a session pass the admission gate: those with which a
@@ -30,18 +28,17 @@ type admissionTurn struct {
 	done     chan struct{}   // of a join
 }
 
-// commitContext returns the parent context of the next request. It must be called before nextTurn.
-func (a *arrival) commitContext(s *Server, op string) context.Context {
-	ctx := context.Background()
+// commitStep returns the backend.CommitOptions.Step of the next request. It must be called before nextTurn.
+func (a *arrival) commitStep(s *Server, op string) time.Duration {
 	if a.requests > 0 {
-		return ctx
+		return 0
 	}
 
 	others := s.newcomers.remove(a.period, time.Since(s.started))
 	if others >= minNewcomers && (op == wire.OpJoin || op == wire.OpRegister) {
-		return groupcommit.WithStep(ctx, crowdStep)
+		return reconnectStormStep
 	}
-	return ctx
+	return 0
 }
 
 // nextTurn returns the turn of the next request, for which await and end must be called.

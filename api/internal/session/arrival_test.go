@@ -29,7 +29,7 @@ type leaveRecorder struct {
 	epochs []uint64
 }
 
-func (n *leaveRecorder) Do(ctx context.Context, c registry.Command, _ func()) (registry.Result, error) {
+func (n *leaveRecorder) Do(ctx context.Context, c registry.Command, _ backend.CommitOptions) (registry.Result, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if leave, ok := c.(*registry.Leave); ok && ctx.Err() == nil {

@@ -6,10 +6,10 @@ import (
 )
 
 const (
-	// A session's first registration waits for up to crowdStep if at least minNewcomers others are about
-	// to send theirs. The last of them do not wait, and take the others along.
-	crowdStep    = 25 * time.Millisecond
-	minNewcomers = 2
+	// A session's first registration waits for up to reconnectStormStep if at least minNewcomers others
+	// are about to send theirs. The last of them do not wait, and take the others along.
+	reconnectStormStep = 25 * time.Millisecond
+	minNewcomers       = 2
 	// newcomerPeriod is how long a new session is expected to send a request: the rest of the
 	// period in which it opened, and the next one.
 	newcomerPeriod = 250 * time.Millisecond

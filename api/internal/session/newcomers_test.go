@@ -11,7 +11,6 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
-	"github.com/rollcall/rollcall/internal/lib/groupcommit"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -21,14 +20,15 @@ type waitRecorder struct {
 	waits []bool
 }
 
-func (n *waitRecorder) Do(ctx context.Context, _ registry.Command, _ func()) (registry.Result, error) {
-	n.waits = append(n.waits, groupcommit.Step(ctx) > 0)
+func (n *waitRecorder) Do(_ context.Context, _ registry.Command, opts backend.CommitOptions) (registry.Result, error) {
+	n.waits = append(n.waits, opts.Step > 0)
 	return registry.Result{}, backend.ErrNoLeader
 }
 
 func TestFirstRegistrationWaitsOnlyForOtherNewcomers(t *testing.T) {
 	const (
 		register = `{"op":"register","rid":1,"id":"a"}`
+		join     = `{"op":"join","rid":1,"id":"a","owner":"ann","rooms":[]}`
 		leave    = `{"op":"leave","rid":1,"id":"a","epoch":1}`
 	)
 	type request struct {
@@ -44,9 +44,10 @@ func TestFirstRegistrationWaitsOnlyForOtherNewcomers(t *testing.T) {
 		want     []bool
 	}{
 		{"alone", 1, 0, []request{{0, register}}, []bool{false}},
-		{"the last two of a crowd do not wait", 4, 0, []request{{0, register}, {1, register}, {2, register}, {3, register}}, []bool{true, true, false, false}},
+		{"the last two of a storm do not wait", 4, 0, []request{{0, register}, {1, register}, {2, register}, {3, register}}, []bool{true, true, false, false}},
 		{"nor does a later request", 4, 0, []request{{0, register}, {0, register}}, []bool{true, false}},
 		{"nor another op", 4, 0, []request{{0, leave}, {1, register}, {2, register}}, []bool{false, true, false}},
+		{"a join waits like a registration", 4, 0, []request{{0, join}}, []bool{true}},
 		{"sessions of the last period count", 4, newcomerPeriod, []request{{0, register}, {1, register}, {2, register}}, []bool{true, true, false}},
 		{"silent sessions are forgotten", 4, 2 * newcomerPeriod, []request{{0, register}}, []bool{false}},
 	} {

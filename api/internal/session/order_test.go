@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -17,8 +18,10 @@ type applyingNode struct {
 	afterCommand func()
 }
 
-func (n applyingNode) Do(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, error) {
-	taken()
+func (n applyingNode) Do(ctx context.Context, cmd registry.Command, opts backend.CommitOptions) (registry.Result, error) {
+	if opts.OnQueued != nil {
+		opts.OnQueued()
+	}
 	defer n.afterCommand()
 	return n.Commit(ctx, cmd)
 }

@@ -156,9 +156,8 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 			t = c.takeTurn()
 		}
 		var admission admissionTurn
-		ctx := context.Background()
 		if q.op != wire.OpHeartbeats {
-			ctx = c.arrival.commitContext(c.server, q.op)
+			q.step = c.arrival.commitStep(c.server, q.op)
 			admission = c.arrival.nextTurn(q.op)
 		}
 		c.workers.Add(1)
@@ -166,7 +165,7 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 			defer c.workers.Done()
 			defer admission.end()
 			admission.await(c.server.Gates.Request)
-			c.answerCall(ctx, token, q, op, f, t)
+			c.answerCall(token, q, op, f, t)
 		})
 	}
 }
@@ -206,8 +205,8 @@ func ridInUseProblem() *wire.Problem {
 }
 
 // answerCall performs one request and answers it. It runs on a goroutine in workers.
-func (c *session) answerCall(ctx context.Context, token uint64, q call, op operation, f *params.Members, t *ops.Turn) {
-	ctx, cancel := context.WithTimeout(ctx, backend.WriteTimeout)
+func (c *session) answerCall(token uint64, q call, op operation, f *params.Members, t *ops.Turn) {
+	ctx, cancel := context.WithTimeout(context.Background(), backend.WriteTimeout)
 	defer cancel()
 	if t != nil {
 		ctx = ops.WithTurn(ctx, t)
@@ -338,7 +337,7 @@ func (c *session) nackMessages(ctx context.Context, q *call, f *params.Members) 
 
 // registerLease grants a lease, which the session owns from then on.
 func (c *session) registerLease(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
-	lease := takeNewLease(f, q.ns)
+	lease := takeNewLease(f, q)
 	lease.Who, lease.From = c.caller, c.from
 	lease.Admit = c.leases.checkLimits
 	id := core.Identity{NS: lease.NS, ID: lease.ID}
@@ -376,7 +375,7 @@ func (c *session) registerLeases(ctx context.Context, q *call, f *params.Members
 
 // joinRooms grants a device and its memberships, which the session owns from then on.
 func (c *session) joinRooms(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
-	device, leases := takeNewLease(f, q.ns), 1
+	device, leases := takeNewLease(f, q), 1
 	if v := f.Peek("rooms"); v != nil {
 		leases += len(v.List)
 	}
@@ -409,12 +408,12 @@ func (c *session) addGranted(ns string, leases []wire.RegisteredLease) func() {
 }
 
 // takeNewLease takes the members that an HTTP registration has in its path and headers.
-func takeNewLease(f *params.Members, ns string) *ops.Registration {
-	l := &ops.Registration{NS: ns}
+func takeNewLease(f *params.Members, q *call) *ops.Registration {
+	l := &ops.Registration{NS: q.ns, Step: q.step}
 	takeConditions(f, l)
 	id, found := f.Text("id", params.IsID)
 	if l.ID = id; !found {
-		l.ID, l.MadeID = ops.MakeID(ns, l.Key), true
+		l.ID, l.MadeID = ops.MakeID(q.ns, l.Key), true
 	}
 	return l
 }

@@ -32,7 +32,7 @@ func newServer(t testing.TB, node backend.Node) *Server {
 // leaderless is a node that commits nothing.
 type leaderless struct{ *backendtest.Node }
 
-func (leaderless) Do(context.Context, registry.Command, func()) (registry.Result, error) {
+func (leaderless) Do(context.Context, registry.Command, backend.CommitOptions) (registry.Result, error) {
 	return registry.Result{}, backend.ErrNoLeader
 }
 

@@ -7,19 +7,6 @@ import (
 	"time"
 )
 
-type stepKey struct{}
-
-// WithStep returns a context whose commands may wait until the wall clock shows a multiple of step.
-func WithStep(ctx context.Context, step time.Duration) context.Context {
-	return context.WithValue(ctx, stepKey{}, step)
-}
-
-// Step returns the step of WithStep, or 0 if the commands of ctx should not wait.
-func Step(ctx context.Context) time.Duration {
-	step, _ := ctx.Value(stepKey{}).(time.Duration)
-	return step
-}
-
 type backgroundKey struct{}
 
 // WithBackground returns a context whose batch of renewals holds up no other request, so it may wait for

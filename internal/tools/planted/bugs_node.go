@@ -20,7 +20,7 @@ var nodeBugs = []Bug{
 					early = registry.Result{Revision: r.Revision(), Mail: &registry.MailResult{Acked: acked, Pending: waiting - acked}}
 				})
 				n.workers.Go(func() { _, _, _ = n.collector.Propose(n.ctx, cmd) })
-				taken()
+				if opts.OnQueued != nil { opts.OnQueued() }
 				return early, nil
 			}`)),
 	bug("LyingDisks", "all nodes crash, and their disks lose the writes of the last seconds",

@@ -68,12 +68,14 @@ func (n *Node) Record(kind record.Kind, key []byte) ([]byte, bool, error) {
 	return record, known, nil
 }
 
-func (*Node) Do(_ context.Context, cmd registry.Command, taken func()) (registry.Result, error) {
+func (*Node) Do(_ context.Context, cmd registry.Command, opts backend.CommitOptions) (registry.Result, error) {
 	g, ok := cmd.(*registry.Grant)
 	if !ok {
 		return registry.Result{}, backend.ErrNoLeader
 	}
-	taken()
+	if opts.OnQueued != nil {
+		opts.OnQueued()
+	}
 	lease := &lease.Lease{NS: g.NS, ID: g.ID, Spec: g.Spec, TTL: g.TTL, Epoch: Epoch}
 	return registry.Result{Lease: lease, RemainingMS: int64(g.TTL), Revision: Epoch, ReplacedEpoch: Epoch - 1}, nil
 }
