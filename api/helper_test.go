@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -53,7 +54,7 @@ type node struct {
 	onMissing func() // what happens then
 
 	gate  chan struct{} // closed when beats may be answered; nil: always
-	beats atomic.Int64  // that came later
+	beats atomic.Int64  // single ones that a loop or a session brought
 
 	unbrought atomic.Int64 // commands that package http did not bring
 
@@ -176,35 +177,49 @@ func (n *node) Do(ctx context.Context, cmd registry.Command, opts api.CommitOpti
 	return results[0], nil
 }
 
-func (n *node) BeatLater(ns, id string, epoch, seq uint64, w api.BeatWaiter, token uint64) {
+func (n *node) Renew(r api.Renewal, done func(api.RenewalResult)) {
+	if r.Batch != nil || !calledByLoopOrSession() {
+		done(n.applyRenewal(r))
+		return
+	}
+
 	go func() {
 		n.beats.Add(1)
 		if n.gate != nil {
 			<-n.gate
 		}
-		r, revision, err := n.Beat(context.Background(), ns, id, epoch, seq)
-		w.BeatDone(token, r, revision, err)
+		done(n.applyRenewal(r))
 	}()
 }
 
-func (n *node) Beat(_ context.Context, ns, id string, epoch, seq uint64) (registry.BeatResult, uint64, error) {
-	n.Mu.Lock()
-	defer n.Mu.Unlock()
-	if n.fail != nil {
-		return registry.BeatResult{}, 0, n.fail
+// calledByLoopOrSession tells those transports from package http. Their renewals look the same to a node.
+func calledByLoopOrSession() bool {
+	var callers [16]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers[:])])
+	for {
+		frame, more := frames.Next()
+		if strings.Contains(frame.Function, "/internal/loop.") || strings.Contains(frame.Function, "/internal/session.") {
+			return true
+		}
+		if !more {
+			return false
+		}
 	}
-	out := n.apply(&registry.RenewNamed{NS: ns, ID: id, Epoch: epoch, Seq: seq})
-	return out.Results[0].Beats[0], n.Replica.Revision(), nil
 }
 
-func (n *node) Beats(_ context.Context, ns string, beats registry.Beats) ([]registry.BeatResult, uint64, error) {
+func (n *node) applyRenewal(r api.Renewal) api.RenewalResult {
 	n.Mu.Lock()
 	defer n.Mu.Unlock()
 	if n.fail != nil {
-		return nil, 0, n.fail
+		return api.RenewalResult{Token: r.Token, Err: n.fail}
 	}
-	out := n.apply(&registry.Renew{NS: ns, Beats: beats})
-	return out.Results[0].Beats, n.Replica.Revision(), nil
+
+	var cmd registry.Command = &registry.RenewNamed{NS: r.NS, ID: r.ID, Epoch: r.Epoch, Seq: r.Seq}
+	if r.Batch != nil {
+		cmd = &registry.Renew{NS: r.NS, Beats: r.Batch}
+	}
+	out := n.apply(cmd)
+	return api.RenewalResult{Beats: out.Results[0].Beats, Revision: n.Replica.Revision(), Token: r.Token}
 }
 
 func (n *node) Await(ctx context.Context, level api.Consistency) error {

@@ -25,7 +25,7 @@ const someRegistration = `{"service":"web","address":"10.0.0.5","port":8080,"tag
 // panicking is a node that fails in an unforeseen way.
 type panicking struct{ *backendtest.Node }
 
-func (panicking) BeatLater(string, string, uint64, uint64, BeatWaiter, uint64) { panic("on purpose") }
+func (panicking) Renew(Renewal, func(RenewalResult)) { panic("on purpose") }
 
 // TestPanicInALoop: it is logged, answered, and ends that connection alone.
 func TestPanicInALoop(t *testing.T) {

@@ -12,10 +12,12 @@ type (
 	Node = backend.Node
 	// CommitOptions are the options of Node.Do.
 	CommitOptions = backend.CommitOptions
-	// BeatWaiter receives the results of Node.BeatLater.
-	BeatWaiter = backend.BeatWaiter
-	// BackgroundWaiter is the BeatWaiter of a heartbeat that holds up no other request.
-	BackgroundWaiter = backend.BackgroundWaiter
+	// Renewal is the request of Node.Renew.
+	Renewal = backend.Renewal
+	// RenewalResult is the outcome of a Renewal.
+	RenewalResult = backend.RenewalResult
+	// RenewalWaiter lets callers block until a renewal has its result.
+	RenewalWaiter = backend.RenewalWaiter
 	// Backup is a copy of a replica, to be read once and closed.
 	Backup = backend.Backup
 	// Status is the part of a node's state that the response to every read names.
@@ -29,6 +31,13 @@ const (
 	Local        = backend.Local
 	Leader       = backend.Leader
 	Linearizable = backend.Linearizable
+)
+
+// The values of Renewal.Wait.
+const (
+	NoWait         = backend.NoWait
+	ReportedWait   = backend.ReportedWait
+	UnreportedWait = backend.UnreportedWait
 )
 
 // The errors of a Node that clients are told of. Any other error is an internal one.

@@ -54,7 +54,7 @@ const (
 // Node is the part of api.Node that this package uses.
 type Node interface {
 	Do(ctx context.Context, cmd registry.Command, opts api.CommitOptions) (registry.Result, error)
-	Beat(ctx context.Context, ns, id string, epoch, seq uint64) (registry.BeatResult, uint64, error)
+	Renew(r api.Renewal, done func(api.RenewalResult))
 	View(func(r *registry.Replica, mono time.Duration))
 	Await(ctx context.Context, level api.Consistency) error
 	AwaitRevision(ctx context.Context, revision uint64) error
@@ -112,9 +112,10 @@ func (c Config) Validate() error {
 // Server is the http.Handler of the Consul API.
 type Server struct {
 	*frontend
-	node  Node
-	raft  raftCache
-	sizes recordSizes
+	node     Node
+	renewals api.RenewalWaiter
+	raft     raftCache
+	sizes    recordSizes
 }
 
 // New returns a server. Its owner has to call Run.

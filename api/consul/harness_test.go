@@ -55,9 +55,9 @@ func (n *testNode) Do(_ context.Context, cmd registry.Command, _ api.CommitOptio
 	return n.apply(cmd), nil
 }
 
-func (n *testNode) Beat(_ context.Context, ns, id string, epoch, seq uint64) (registry.BeatResult, uint64, error) {
-	r := n.apply(&registry.RenewNamed{NS: ns, ID: id, Epoch: epoch, Seq: seq})
-	return r.Beats[0], r.Revision, nil
+func (n *testNode) Renew(r api.Renewal, done func(api.RenewalResult)) {
+	result := n.apply(&registry.RenewNamed{NS: r.NS, ID: r.ID, Epoch: r.Epoch, Seq: r.Seq})
+	done(api.RenewalResult{Beats: result.Beats, Revision: result.Revision, Token: r.Token})
 }
 
 func (n *testNode) AwaitRevision(ctx context.Context, _ uint64) error {

@@ -82,7 +82,7 @@ func (s *Server) UpdateNode(hr *http.Request, ns, node string, given wire.NodeUp
 		plan, err := n.plan()
 		if err == nil && len(plan.updates)+len(plan.fence.txn.Then) == 0 {
 			if plan.anchor.lease != nil && n.records[catalog.NodeKey(node)] != nil {
-				err = s.renewLease(ctx, plan.anchor.lease)
+				err = s.renewLease(plan.anchor.lease)
 			}
 			if err == nil {
 				return plan.NodeState, nil

@@ -338,7 +338,7 @@ func (s *Server) commitUpdate(ctx context.Context, updates ...*update) error {
 	var txn registry.Txn
 	for _, u := range updates {
 		for _, l := range u.renewals {
-			if err := s.renewLease(ctx, l); err != nil {
+			if err := s.renewLease(l); err != nil {
 				return err
 			}
 		}
@@ -365,10 +365,14 @@ func (s *Server) commitUpdate(ctx context.Context, updates ...*update) error {
 
 // renewLease renews a lease that was read after the request began. If its next seq is used
 // already, another renewal was committed since, which extends the lease just as well.
-func (s *Server) renewLease(ctx context.Context, l *lease.Lease) error {
-	result, _, err := s.node.Beat(ctx, l.NS, l.ID, l.Epoch, l.Seq+1)
-	if err != nil || result.Code == core.OK || result.Code == core.Duplicate || result.Code == core.StaleSequence {
-		return err
+func (s *Server) renewLease(l *lease.Lease) error {
+	result := s.renewals.RenewAndWait(s.node, api.Renewal{NS: l.NS, ID: l.ID, Epoch: l.Epoch, Seq: l.Seq + 1})
+	if result.Err != nil {
+		return result.Err
+	}
+
+	if result.Accepted() || result.Beats[0].Code == core.StaleSequence {
+		return nil
 	}
 	return errConflict
 }

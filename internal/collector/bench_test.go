@@ -11,8 +11,18 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
+// newRenewer returns a function that renews and waits for the result, for one goroutine.
+func newRenewer(c *Collector) func(Renewal) RenewalResult {
+	results := make(chan RenewalResult, 1)
+	done := func(r RenewalResult) { results <- r }
+	return func(r Renewal) RenewalResult {
+		c.Renew(r, done)
+		return <-results
+	}
+}
+
 // BenchmarkBeat measures a heartbeat from the call to its result, with so many callers
-// at a time. Each has its own context, as in the HTTP server. The log commits at once.
+// at a time, as in the HTTP server. The log commits at once.
 func BenchmarkBeat(b *testing.B) {
 	for _, callers := range []int{1, 64, 512} {
 		for _, timeout := range []time.Duration{0, 2 * time.Second} {
@@ -22,11 +32,12 @@ func BenchmarkBeat(b *testing.B) {
 				left.Store(int64(b.N))
 				b.ReportAllocs()
 				b.ResetTimer()
-				runCallers(b, callers, func(ctx context.Context, caller uint64) {
+				runCallers(callers, func(caller uint64) {
+					renew := newRenewer(c)
 					for seq := uint64(1); left.Add(-1) >= 0; seq++ {
-						r, _, err := c.Beat(ctx, caller, seq)
-						if err != nil || r.Current != seq {
-							b.Errorf("beat %d: %+v, %v", seq, r, err)
+						r := renew(Renewal{Epoch: caller, Seq: seq})
+						if r.Err != nil || r.Beats[0].Current != seq {
+							b.Errorf("beat %d: %+v", seq, r)
 							return
 						}
 					}
@@ -37,32 +48,26 @@ func BenchmarkBeat(b *testing.B) {
 	}
 }
 
-// told counts the results of a session's beats, and signals when none is missing.
-type told struct {
-	left atomic.Int64
-	all  chan struct{}
-}
-
-func (w *told) BeatDone(uint64, registry.BeatResult, Commit, error) {
-	if w.left.Add(-1) == 0 {
-		w.all <- struct{}{}
-	}
-}
-
-// BenchmarkBeatLater measures heartbeats with a callback. Sessions have many of them in
-// flight.
-func BenchmarkBeatLater(b *testing.B) {
+// BenchmarkBeatPipeline measures the heartbeats of a session, which has many of them in flight.
+func BenchmarkBeatPipeline(b *testing.B) {
 	for _, pipeline := range []int{1, 100} {
 		b.Run(fmt.Sprintf("pipeline=%d", pipeline), func(b *testing.B) {
 			c := running(b, Config{MaxLinger: time.Nanosecond})
-			w := &told{all: make(chan struct{}, 1)}
+			var left atomic.Int64
+			all := make(chan struct{}, 1)
+			done := func(RenewalResult) {
+				if left.Add(-1) == 0 {
+					all <- struct{}{}
+				}
+			}
+
 			b.ReportAllocs()
 			for seq := uint64(1); b.Loop(); seq++ {
-				w.left.Store(int64(pipeline))
+				left.Store(int64(pipeline))
 				for i := range pipeline {
-					c.BeatLater(uint64(i)+1, seq, time.Time{}, w, 0)
+					c.Renew(Renewal{Epoch: uint64(i) + 1, Seq: seq}, done)
 				}
-				<-w.all
+				<-all
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(pipeline), "ns/beat")
 		})
@@ -73,16 +78,17 @@ func BenchmarkBeatLater(b *testing.B) {
 func BenchmarkBeats(b *testing.B) {
 	for _, size := range []int{16, 1000, 8000} {
 		b.Run(fmt.Sprintf("beats=%d", size), func(b *testing.B) {
-			c := running(b, Config{})
+			c := running(b, Config{Timeout: 2 * time.Second})
 			group := span(1, size)
 			var left atomic.Int64
 			left.Store(int64(b.N))
 			b.ReportAllocs()
 			b.ResetTimer()
-			runCallers(b, 16, func(ctx context.Context, _ uint64) {
+			runCallers(16, func(uint64) {
+				renew := newRenewer(c)
 				for left.Add(-1) >= 0 {
-					if r, _, err := c.Beats(ctx, "", group); err != nil || len(r) != size {
-						b.Errorf("%d results, %v", len(r), err)
+					if r := renew(Renewal{Group: group}); r.Err != nil || len(r.Beats) != size {
+						b.Errorf("%d results, %v", len(r.Beats), r.Err)
 						return
 					}
 				}
@@ -126,15 +132,11 @@ func running(b *testing.B, cfg Config) *Collector {
 	return c
 }
 
-// runCallers runs f in n goroutines, each with its own context, and waits for them.
-func runCallers(b *testing.B, n int, f func(ctx context.Context, caller uint64)) {
+// runCallers runs f in n goroutines, and waits for them.
+func runCallers(n int, f func(caller uint64)) {
 	var wait sync.WaitGroup
 	for i := range n {
-		wait.Go(func() {
-			ctx, cancel := context.WithCancel(b.Context())
-			defer cancel()
-			f(ctx, uint64(i+1))
-		})
+		wait.Go(func() { f(uint64(i + 1)) })
 	}
 	wait.Wait()
 }

@@ -7,6 +7,10 @@
 // leaves as soon as the sink can take another one, unless it is small and more requests
 // are likely to join it (see Collector.departure).
 //
+// [Collector.Renew] takes all renewals: single beats and groups. It does not block, and passes
+// the result to a callback, so a heartbeat needs no goroutine. [Collector.Propose] takes any
+// other command, and blocks until it is committed.
+//
 // There are two queues: renewals, and other commands. A batch has renewals first, then
 // commands in the order of their arrival, then the judge's burials, which never
 // overtake requests that arrived before them. Both queues are bounded, and further
@@ -54,17 +58,13 @@ var (
 	ErrTooLarge = errors.New("the batch of heartbeats is too large or incomplete")
 
 	errStopped = fmt.Errorf("%w: this node is stopping", ErrNotSent)
-	errTimeout = errors.New("the request has waited too long")
+	errTimeout = fmt.Errorf("%w: the request has waited too long", ErrNoLeader)
 )
 
 // Commit is the position of a batch in the log.
 type Commit struct {
 	Index    uint64 // Raft index of the entry
 	Revision uint64 // revision of the registry after the entry
-
-	// WaitEnded is when a single beat or a group with a due time ceased to wait by choice. It is zero if
-	// no beat of its batch did.
-	WaitEnded time.Time
 }
 
 // Batch is the content of one log entry: renewals first, burials last. A batch without
@@ -115,11 +115,11 @@ type Config struct {
 	// one batch. Default 1 MiB. A single larger command is sent alone.
 	MaxBatchBytes int
 
-	// MaxGroup is how many beats one call of Beats may have. Default 10,000.
+	// MaxGroup is how many beats one Renewal may have. Default 10,000.
 	MaxGroup int
 
 	// MaxSingles is how many single beats may wait. Default 65,536, which take 1 MiB and
-	// block as many callers. With a higher value beats wait longer under overload: about
+	// have as many callbacks. With a higher value beats wait longer under overload: about
 	// 0.3 s for each 64k on two cores.
 	MaxSingles int
 	// MaxGroupBeats is how many beats of groups may wait; a group counts as 16 beats at
@@ -178,9 +178,12 @@ func (c *Config) withDefaults() {
 // Collector holds the requests that wait to be proposed, and the batches that were sent
 // and not answered yet. It is safe for concurrent use.
 type Collector struct {
-	cfg    Config
-	wake   chan struct{} // capacity 1: there may be something to send
-	timers sync.Pool     // of *time.Timer, for Config.Timeout
+	cfg  Config
+	wake chan struct{} // capacity 1: there may be something to send
+
+	// The timers for Config.Timeout are reused.
+	timers     sync.Pool // of *time.Timer, for callers that block
+	unitTimers sync.Pool // of *unitTimer, for renewals
 
 	mu          sync.Mutex // guards the fields below and the waiting units
 	attached    *attachment
@@ -258,7 +261,6 @@ func (c *Collector) Attach(s Sink, leading bool) {
 	var frames []*unit
 	for _, q := range []*queue{&c.renewals, &c.commands} {
 		q.forEach(func(u *unit) {
-			u.abandonTimedOut()
 			switch {
 			case u.reply != nil:
 				c.removeUnit(u)
@@ -282,7 +284,7 @@ func (c *Collector) refuseAll() {
 	for _, q := range []*queue{&c.renewals, &c.commands} {
 		q.forEach(func(u *unit) {
 			c.removeUnit(u)
-			u.toNotify = u.takeCallbacks()
+			u.toNotify = c.takeCallbacks(u)
 			all = append(all, u)
 		})
 	}

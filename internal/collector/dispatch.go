@@ -97,7 +97,6 @@ func (c *Collector) takeUnits(now time.Time) (units []*unit, sum load) {
 			}
 			u.since = c.overdueSince(u, now)
 			c.removeUnit(u)
-			u.dropAbandoned()
 			sum.add(u.load)
 			units = append(units, u)
 		}
@@ -154,8 +153,18 @@ func (f *flight) checkResults(results []registry.Result) error {
 		return fmt.Errorf("the log got %d commands but returned %d results", len(f.batch.Commands), len(results))
 	}
 	for i, cmd := range f.batch.Commands {
-		if r, ok := cmd.(*registry.Renew); ok && len(results[i].Beats) != r.Beats.Len() {
-			return fmt.Errorf("the log got %d heartbeats but returned %d results", r.Beats.Len(), len(results[i].Beats))
+		var beats int
+		switch cmd := cmd.(type) {
+		case *registry.Renew:
+			beats = cmd.Beats.Len()
+		case *registry.RenewNamed:
+			beats = 1
+		default:
+			continue
+		}
+
+		if len(results[i].Beats) != beats {
+			return fmt.Errorf("the log got %d heartbeats but returned %d results", beats, len(results[i].Beats))
 		}
 	}
 	return nil
@@ -181,7 +190,7 @@ func (c *Collector) endFlight(f *flight, err error) []*unit {
 	defer c.wakeRun()
 	decided := c.decidedUnits(f, err)
 	for _, u := range decided {
-		u.toNotify = u.takeCallbacks()
+		u.toNotify = c.takeCallbacks(u)
 	}
 	return decided
 }
@@ -206,7 +215,6 @@ func (a *attachment) pauseAfterFailure(now time.Time) {
 // retryUnit puts a unit of a failed batch back into its queue. It returns false if a
 // retry is not safe, or if no caller waits for the unit any more.
 func (c *Collector) retryUnit(u *unit, err error) bool {
-	u.abandonTimedOut()
 	if u.reply != nil || u.waiters == 0 || c.closed {
 		return false
 	}

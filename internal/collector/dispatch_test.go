@@ -48,15 +48,15 @@ func TestOrder(t *testing.T) {
 
 		bury := &registry.Expire{Burials: make([]registry.Burial, 2)}
 		a := b.do(b.ctx, grant("a"))
-		named := b.do(b.ctx, &registry.RenewNamed{ID: "x", Epoch: 5, Seq: 6})
-		one := b.beat(b.ctx, 1, 11)
+		named := b.named("x", 5, 6)
+		one := b.beat(1, 11)
 		if !b.Bury(bury) {
 			t.Error("the burial was not taken")
 		}
-		group := b.group(b.ctx, "shop", pack(7, 1, 8, 2))
+		group := b.group("shop", pack(7, 1, 8, 2))
 		frame := b.forward(&registry.Renew{Beats: pack(20, 1, 21, 2)}, &registry.Renew{NS: "far", Beats: pack(22, 3)}, grant("f"))
-		two := b.beat(b.ctx, 2, 12)
-		verified := b.group(b.ctx, "", pack(30, 4))
+		two := b.beat(2, 12)
+		verified := b.group("", pack(30, 4))
 		g := b.do(b.ctx, grant("g"))
 		h.none(t)
 
@@ -72,7 +72,7 @@ func TestOrder(t *testing.T) {
 		checkBeats(t, got(t, group), 7, 1, 8, 2)
 		checkBeats(t, got(t, verified), 30, 4)
 		checkBeats(t, got(t, frame), 20, 1, 21, 2, 22, 3)
-		if r := got(t, named).result; r.Beats[0] != echoBeat(5, 6) {
+		if r := got(t, named); r.beats[0] != echoBeat(5, 6) {
 			t.Errorf("renewal by name: %+v", r)
 		}
 		for id, c := range map[string]<-chan answer{"a": a, "g": g} {
@@ -91,11 +91,11 @@ func TestBatchLimits(t *testing.T) {
 		b.await(b.ctx)
 		last := h.next(t)
 		for i := range 120 {
-			b.beat(b.ctx, uint64(1000+i), 1)
+			b.beat(uint64(1000+i), 1)
 		}
-		b.group(b.ctx, "n", span(1, 90))
-		b.group(b.ctx, "n", span(1, 10))
-		b.group(b.ctx, "n", span(1, 150))
+		b.group("n", span(1, 90))
+		b.group("n", span(1, 10))
+		b.group("n", span(1, 150))
 		for _, id := range []string{"a", "b", "c"} {
 			b.do(b.ctx, grant(id))
 		}
@@ -144,8 +144,8 @@ func TestACommandFitsBesideALargeGroup(t *testing.T) {
 		b.Attach(h, true)
 		b.await(b.ctx)
 		last := h.next(t)
-		b.group(b.ctx, "n", span(1, 150))
-		b.group(b.ctx, "n", span(1, 150))
+		b.group("n", span(1, 150))
+		b.group("n", span(1, 150))
 		b.do(b.ctx, grant("a"))
 		last.commit(1)
 		last = h.next(t)
@@ -158,7 +158,7 @@ func TestACommandFitsBesideALargeGroup(t *testing.T) {
 func TestGroupTooLarge(t *testing.T) {
 	bubble(t, Config{}, func(t *testing.T, b *bench) {
 		for _, beats := range []registry.Beats{span(1, 10_001), span(1, 1)[:15]} {
-			if a := got(t, b.group(b.ctx, "n", beats)); !errors.Is(a.err, ErrTooLarge) {
+			if a := got(t, b.group("n", beats)); !errors.Is(a.err, ErrTooLarge) {
 				t.Errorf("%d bytes: %v", len(beats), a.err)
 			}
 		}
@@ -169,7 +169,7 @@ func TestTwoInFlight(t *testing.T) {
 	bubble(t, Config{}, func(t *testing.T, b *bench) {
 		h := newHand()
 		b.Attach(h, false)
-		one, two, three := b.beat(b.ctx, 1, 1), b.beat(b.ctx, 2, 1), b.beat(b.ctx, 3, 1)
+		one, two, three := b.beat(1, 1), b.beat(2, 1), b.beat(3, 1)
 		first, second := h.next(t), h.next(t)
 		h.none(t)
 		second.commit(2) // out of order
@@ -195,7 +195,7 @@ func TestWrongResults(t *testing.T) {
 			bubble(t, Config{}, func(t *testing.T, b *bench) {
 				h := newHand()
 				b.Attach(h, false)
-				a := b.group(b.ctx, "", pack(1, 1, 2, 2))
+				a := b.group("", pack(1, 1, 2, 2))
 				h.next(t).done(results, Commit{}, nil)
 				if err := got(t, a).err; err == nil || errors.Is(err, ErrNoLeader) {
 					t.Errorf("got %v", err)
@@ -210,7 +210,7 @@ func TestDoneTwice(t *testing.T) {
 	bubble(t, Config{}, func(t *testing.T, b *bench) {
 		h := newHand()
 		b.Attach(h, false)
-		a := b.beat(b.ctx, 1, 1)
+		a := b.beat(1, 1)
 		s := h.next(t)
 		s.commit(1)
 		s.fail(ErrNoLeader)
@@ -226,9 +226,9 @@ func TestOldest(t *testing.T) {
 	bubble(t, Config{}, func(t *testing.T, b *bench) {
 		h := newHand()
 		b.Attach(h, false)
-		b.beat(b.ctx, 1, 1)
+		b.beat(1, 1)
 		<-time.After(30 * time.Millisecond)
-		b.beat(b.ctx, 2, 1)
+		b.beat(2, 1)
 		<-time.After(20 * time.Millisecond)
 		first, second := h.next(t), h.next(t)
 		for _, step := range []struct {

@@ -159,33 +159,24 @@ func (b *bench) call(f func() answer) <-chan answer {
 	return c
 }
 
-func (b *bench) beat(ctx context.Context, epoch, seq uint64) <-chan answer {
-	return b.call(func() answer {
-		r, commit, err := b.Beat(ctx, epoch, seq)
-		return answer{beats: []registry.BeatResult{r}, commit: commit, err: err}
-	})
-}
-
-// heard is a BeatWaiter for one beat.
-type heard chan answer
-
-func (h heard) BeatDone(_ uint64, r registry.BeatResult, at Commit, err error) {
-	h <- answer{beats: []registry.BeatResult{r}, commit: at, err: err}
-}
-
-// later sends a beat with BeatLater. A second result for it would block.
-func (b *bench) later(epoch, seq uint64) <-chan answer {
-	c := make(heard, 2)
-	b.BeatLater(epoch, seq, time.Time{}, c, 0)
+// renew queues a renewal. The channel has room for a second result, so that a test can see one.
+func (b *bench) renew(r Renewal) <-chan answer {
+	c := make(chan answer, 2)
+	b.Renew(r, func(r RenewalResult) { c <- answer{beats: r.Beats, commit: r.Commit, err: r.Err} })
 	synctest.Wait()
 	return c
 }
 
-func (b *bench) group(ctx context.Context, ns string, beats registry.Beats) <-chan answer {
-	return b.call(func() answer {
-		r, commit, err := b.Beats(ctx, ns, beats)
-		return answer{beats: r, commit: commit, err: err}
-	})
+func (b *bench) beat(epoch, seq uint64) <-chan answer {
+	return b.renew(Renewal{Epoch: epoch, Seq: seq})
+}
+
+func (b *bench) named(id string, epoch, seq uint64) <-chan answer {
+	return b.renew(Renewal{ID: id, Epoch: epoch, Seq: seq})
+}
+
+func (b *bench) group(ns string, beats registry.Beats) <-chan answer {
+	return b.renew(Renewal{NS: ns, Group: beats})
 }
 
 func (b *bench) do(ctx context.Context, cmd registry.Command) <-chan answer {

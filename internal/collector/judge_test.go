@@ -15,13 +15,13 @@ func TestBurialsComeLast(t *testing.T) {
 		b.Attach(h, true)
 		b.await(b.ctx)
 		last := h.next(t)
-		b.group(b.ctx, "n", span(1, 9))
-		b.group(b.ctx, "n", span(1, 8))
+		b.group("n", span(1, 9))
+		b.group("n", span(1, 8))
 		b.do(b.ctx, grant("a"))
 		b.do(b.ctx, grant("b"))
 		b.do(b.ctx, grant("c"))
 		b.Bury(&registry.Expire{Burials: make([]registry.Burial, 3)})
-		b.group(b.ctx, "n", span(1, 7))
+		b.group("n", span(1, 7))
 		b.do(b.ctx, grant("d"))
 		for _, want := range []string{
 			"renew(n)9 grant-a ",
@@ -114,12 +114,12 @@ func TestMarkHeardSeesAllThatIsNotAnswered(t *testing.T) {
 	bubble(t, Config{MaxInFlight: 1}, func(t *testing.T, b *bench) {
 		h := newHand()
 		b.Attach(h, true)
-		b.group(b.ctx, "n", span(1, 16)) // beats 1 to 16 are in flight
+		b.group("n", span(1, 16)) // beats 1 to 16 are in flight
 		s := h.next(t)
-		b.beat(b.ctx, 20, 5)
-		b.beat(b.ctx, 20, 3)
-		b.group(b.ctx, "", pack(21, 7, 22, 7))
-		b.do(b.ctx, &registry.RenewNamed{Epoch: 23, Seq: 9})
+		b.beat(20, 5)
+		b.beat(20, 3)
+		b.group("", pack(21, 7, 22, 7))
+		b.named("x", 23, 9)
 		b.forward(&registry.Renew{Beats: pack(24, 2)}, grant("a"), &registry.Renew{NS: "n", Beats: pack(25, 2)})
 		suspects := []registry.Suspect{
 			{Epoch: 1, Seq: 0, Heard: true}, // Heard is the expected result

@@ -13,8 +13,7 @@ import (
 
 // linger sends a beat that can wait so many milliseconds.
 func (b *bench) linger(ms time.Duration) {
-	b.BeatLater(1, 1, time.Now().Add(ms*time.Millisecond), make(heard, 1), 0)
-	synctest.Wait()
+	b.renew(Renewal{Epoch: 1, Seq: 1, Due: time.Now().Add(ms * time.Millisecond)})
 }
 
 // doInStorm proposes a command with a step of 25 ms, as a session does in a reconnect storm.
@@ -31,15 +30,15 @@ func TestLinger(t *testing.T) {
 		call    func(b *bench)
 		want    time.Duration
 	}{
-		{"a beat leaves at once", true, func(b *bench) { b.beat(b.ctx, 1, 1) }, 0},
+		{"a beat leaves at once", true, func(b *bench) { b.beat(1, 1) }, 0},
 		{"unless it can wait", true, func(b *bench) { b.linger(80) }, 80 * time.Millisecond},
 		{"the earliest counts", false, func(b *bench) { b.linger(80); b.linger(30); b.linger(50) }, 30*time.Millisecond - Handover},
-		{"another beat ends the wait", true, func(b *bench) { b.linger(80); b.beat(b.ctx, 2, 1) }, 0},
+		{"another beat ends the wait", true, func(b *bench) { b.linger(80); b.beat(2, 1) }, 0},
 		{"and so does a frame", true, func(b *bench) { b.linger(80); b.forward(&registry.Renew{Beats: span(1, 2)}) }, 0},
 		{"a command does not wait", true, func(b *bench) { b.linger(80); b.do(b.ctx, grant("a")) }, 0},
 		{"nor a barrier", true, func(b *bench) { b.linger(80); b.await(b.ctx) }, 0},
 		{"nor an expiry", true, func(b *bench) { b.linger(80); b.Bury(&registry.Expire{}) }, 0},
-		{"nor a renewal by name", true, func(b *bench) { b.do(b.ctx, &registry.RenewNamed{}) }, 0},
+		{"nor a renewal by name", true, func(b *bench) { b.named("x", 1, 1) }, 0},
 		{"a command that may linger", true, func(b *bench) { b.do(b.ctx, &registry.Contend{}) }, 5 * time.Millisecond},
 		{"in a frame, too", true, func(b *bench) { b.forward(&registry.Contend{}) }, 5 * time.Millisecond},
 		{"but not on an idle follower", false, func(b *bench) { b.do(b.ctx, &registry.Contend{}) }, 0},
@@ -51,7 +50,7 @@ func TestLinger(t *testing.T) {
 		{"the last of a storm takes it along", true, func(b *bench) { b.doInStorm(grant("a")); b.do(b.ctx, grant("b")) }, 0},
 		{"is not deferred again", true, func(b *bench) { b.forward(&registry.Ack{}) }, 0},
 		{"delays no command", true, func(b *bench) { b.do(b.ctx, &registry.Ack{}); b.do(b.ctx, grant("a")) }, 0},
-		{"delays no beat", true, func(b *bench) { b.do(b.ctx, &registry.Ack{}); b.beat(b.ctx, 1, 1) }, 0},
+		{"delays no beat", true, func(b *bench) { b.do(b.ctx, &registry.Ack{}); b.beat(1, 1) }, 0},
 		{"delays no barrier", true, func(b *bench) { b.do(b.ctx, &registry.Ack{}); b.await(b.ctx) }, 0},
 		{"leaves with a beat that waits", true, func(b *bench) { b.do(b.ctx, &registry.Ack{}); b.linger(30) }, 30 * time.Millisecond},
 		{"no lingering with another command", true, func(b *bench) { b.do(b.ctx, &registry.Contend{}); b.do(b.ctx, grant("a")) }, 0},
@@ -128,7 +127,7 @@ func TestCommandOvertakesFramesOfBeats(t *testing.T) {
 		h := newHand()
 		b.Attach(h, false)
 		for epoch := range uint64(5) {
-			b.beat(b.ctx, epoch, 1)
+			b.beat(epoch, 1)
 		}
 		if len(h) != 4 {
 			t.Fatalf("%d small frames are in flight", len(h))
@@ -147,7 +146,7 @@ func TestOnlyTwoLargeFramesAreInFlight(t *testing.T) {
 		h := newHand()
 		b.Attach(h, false)
 		for range 3 {
-			b.group(b.ctx, "n", span(1, smallCount/2))
+			b.group("n", span(1, smallCount/2))
 		}
 		if len(h) != 2 {
 			t.Errorf("%d frames are in flight", len(h))
@@ -164,7 +163,7 @@ func TestSmallBatchWaitsForTheEntryInFlight(t *testing.T) {
 		{"until its client is back", func(b *bench, first sent) { first.commit(1); b.do(b.ctx, grant("c")) }, time.Millisecond},
 		{"or stays away", func(_ *bench, first sent) { first.commit(1) }, time.Millisecond + returnWait + returnStep},
 		{"or slow", func(b *bench, _ sent) { b.do(b.ctx, grant("c")) }, 10 * time.Millisecond},
-		{"or the batch is large", func(b *bench, _ sent) { b.group(b.ctx, "n", span(1, smallCount)) }, time.Millisecond},
+		{"or the batch is large", func(b *bench, _ sent) { b.group("n", span(1, smallCount)) }, time.Millisecond},
 		{"or a lease expires", func(b *bench, _ sent) { b.Bury(&registry.Expire{}) }, time.Millisecond},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -229,9 +228,10 @@ func (c *trio) sendIndependently() time.Duration {
 	for i := range 1000 {
 		time.Sleep(time.Duration(rnd.ExpFloat64() * float64(time.Millisecond)))
 		node, began := c.nodes[rnd.IntN(len(c.nodes))], time.Now()
-		calls.Go(func() {
-			_, _, _ = node.Beat(c.ctx, uint64(i), 1)
+		calls.Add(1)
+		node.Renew(Renewal{Epoch: uint64(i), Seq: 1}, func(RenewalResult) {
 			sum.Add(int64(time.Since(began)))
+			calls.Done()
 		})
 	}
 	calls.Wait()
@@ -322,7 +322,7 @@ func TestRetryDoesNotWaitForLingeringBeats(t *testing.T) {
 	bubble(t, usual(), func(t *testing.T, b *bench) {
 		h, began := newHand(), time.Now()
 		b.Attach(h, false)
-		b.beat(b.ctx, 2, 1)
+		b.beat(2, 1)
 		b.linger(80)
 		h.next(t).fail(ErrNotSent)
 		if <-h; time.Since(began) > failurePauseMin {

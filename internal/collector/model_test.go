@@ -13,8 +13,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// These tests run random scripts of requests, cancellations, commits, failures and
-// changes of the sink, and compare the results with a simple model that has no queues.
+// These tests run random scripts of requests, cancellations, timeouts, commits, failures
+// and changes of the sink, and compare the results with a simple model that has no queues.
 // Every beat and command has its own number, so that the model finds the request for
 // each part of a batch.
 
@@ -26,7 +26,7 @@ type step struct {
 }
 
 var stepNames = []string{
-	"wait", "beat", "beat", "beat", "later", "later", "group", "do", "named", "barrier", "frame", "bury",
+	"wait", "beat", "beat", "beat", "beat", "beat", "group", "do", "named", "barrier", "frame", "bury",
 	"commit", "commit", "commit", "lose", "unsend", "refuse", "cancel", "attach",
 }
 
@@ -80,9 +80,12 @@ type request struct {
 	answer   <-chan answer
 	got      *answer
 	cancel   context.CancelFunc
-	before   int // number of entries that were sent before the call
-	canceled int // number of entries that were sent before it was cancelled; -1 if it was not
+	before   int        // number of entries that were sent before the call
+	canceled int        // number of entries that were sent before it was cancelled or timed out; else -1
+	slowSink *modelSink // may get a renewal even after its timeout
 }
+
+func (r *request) isRenewal() bool { return r.what == "beat" || r.what == "group" || r.what == "named" }
 
 type model struct {
 	b        *bench
@@ -179,7 +182,7 @@ func (m *model) callers(e *entry, beats bool) int {
 	for _, r := range m.requests {
 		switch {
 		case len(r.keys) == 0 || !e.keys[r.keys[0]] || beats && !r.beats:
-		case r.what == "beat" || r.what == "later":
+		case r.what == "beat":
 			singles = 1
 		default:
 			others++
@@ -210,7 +213,7 @@ func (m *model) open() (open []*request) {
 // take runs one step.
 func (m *model) take(s step) {
 	switch s.What {
-	case "beat", "later", "group", "do", "named", "barrier":
+	case "beat", "group", "do", "named", "barrier":
 		m.request(s)
 	case "frame":
 		m.frame(s)
@@ -246,26 +249,26 @@ func (m *model) attach(kind int) {
 }
 
 func (m *model) request(s step) {
-	ctx, cancel := context.WithCancel(m.b.ctx)
-	r := &request{what: s.What, cancel: cancel, before: len(m.entries), canceled: -1}
+	r := &request{what: s.What, before: len(m.entries), canceled: -1}
 	m.requests = append(m.requests, r)
+	ctx := m.b.ctx
+	if !r.isRenewal() { // a renewal can only time out
+		ctx, r.cancel = context.WithCancel(ctx)
+	}
+
 	switch s.What {
 	case "beat":
 		r.keys, r.beats = m.keys(1), true
-		r.answer = m.b.beat(ctx, r.keys[0], r.keys[0])
-	case "later":
-		r.keys, r.beats, r.cancel = m.keys(1), true, nil
-		cancel()
-		r.answer = m.b.later(r.keys[0], r.keys[0])
+		r.answer = m.b.beat(r.keys[0], r.keys[0])
 	case "group":
 		r.keys, r.beats = m.keys(1+s.A), true
-		r.answer = m.b.group(ctx, []string{"", "n"}[s.B%2], packKeys(r.keys))
+		r.answer = m.b.group([]string{"", "n"}[s.B%2], packKeys(r.keys))
 	case "do":
 		r.keys = m.keys(1)
 		r.answer = m.b.do(ctx, grant(fmt.Sprint(r.keys[0])))
 	case "named":
 		r.keys = m.keys(1)
-		r.answer = m.b.do(ctx, &registry.RenewNamed{Epoch: r.keys[0], Seq: r.keys[0]})
+		r.answer = m.b.named("x", r.keys[0], r.keys[0])
 	case "barrier":
 		r.answer = m.b.await(ctx)
 	}
@@ -314,13 +317,23 @@ func (m *model) collect() {
 				m.fail("%s %v was answered twice", r.what, r.keys)
 			}
 			r.got = &a
+			if errors.Is(a.err, errTimeout) {
+				m.noteTimeout(r)
+			}
 		default:
 		}
-		if beats := r.what == "beat" || r.what == "later" || r.what == "group" || r.what == "named"; beats && r.canceled < 0 {
+		if r.isRenewal() && r.canceled < 0 {
 			if here := renewalWaits(m.b.Collector, r.keys[0], r.keys[0]-1); here != (r.got == nil) {
 				m.fail("%s %v answered: %v, waiting: %v", r.what, r.keys, r.got != nil, here)
 			}
 		}
+	}
+}
+
+func (m *model) noteTimeout(r *request) {
+	r.canceled = len(m.entries)
+	if r.isRenewal() {
+		r.slowSink = m.sink
 	}
 }
 
@@ -339,7 +352,7 @@ func (m *model) verdict(r *request) error {
 		if e.outcome == "commit" {
 			committed = e
 		}
-		if r.canceled >= 0 && i >= r.canceled && len(r.keys) > 0 {
+		if r.canceled >= 0 && i >= r.canceled && len(r.keys) > 0 && e.sink != r.slowSink {
 			return errors.New("sent after its caller had left")
 		}
 	}
@@ -391,17 +404,10 @@ func (r *request) checkResult() error {
 		}
 		return nil
 	}
-	for i, b := range slices.Concat(r.got.beats, r.named()) {
+	for i, b := range r.got.beats {
 		if b != echoBeat(r.keys[i], r.keys[i]) {
 			return fmt.Errorf("beat %d got the result of %d", r.keys[i], b.TTL)
 		}
-	}
-	return nil
-}
-
-func (r *request) named() []registry.BeatResult {
-	if r.what == "named" {
-		return r.got.result.Beats
 	}
 	return nil
 }
@@ -460,6 +466,7 @@ func TestCollectorMatchesItsModel(t *testing.T) {
 			MaxGroupBeats:    rapid.SampledFrom([]int{100, 10_000}).Draw(rt, "groups"),
 			MaxCommands:      rapid.SampledFrom([]int{3, 1000}).Draw(rt, "waiting"),
 			MaxLinger:        rapid.SampledFrom([]time.Duration{time.Nanosecond, failurePauseMax}).Draw(rt, "linger"),
+			Timeout:          rapid.SampledFrom([]time.Duration{0, 15 * time.Millisecond, 60 * time.Millisecond}).Draw(rt, "timeout"),
 		}
 		script := steps().Draw(rt, "script")
 		var err error

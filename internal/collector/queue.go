@@ -1,7 +1,6 @@
 package collector
 
 import (
-	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
@@ -10,14 +9,15 @@ import (
 // unit is a part of a batch that is never split: one command, one group of beats, a
 // barrier, a follower's frame, or the single beats that have arrived since the last
 // batch (see newBeatUnit). The collector's lock guards it while it waits. In flight,
-// the flight owns all fields except waiters and abandoned.
+// the flight owns all fields except waiters, callbacks and timer.
 type unit struct {
-	queue      *queue // nil while the unit is in flight and after it was answered
+	queue      *queue // nil while the unit is in flight and after it has ended
 	prev, next *unit
 	id         uint64    // ascending in the order of arrival
 	since      time.Time // when its first request arrived; once it was sent, see Collector.overdueSince
-	waitEnded  time.Time // see Commit.WaitEnded
+	waitEnded  time.Time // see RenewalResult.WaitEnded
 	load       load      // its share of Collector.waiting
+	place      place     // in the batch
 
 	trusted  bool               // the unit begins with a Renew of NS "" …
 	verified registry.Beats     // … whose beats are merged with those of the whole batch
@@ -26,28 +26,29 @@ type unit struct {
 
 	// retryable says that the unit may be sent again even if it may have been committed.
 	retryable bool
-	// reply gets the result of a follower's frame. If it is nil, callers wait for done.
+	// waiters is the number of callers of a barrier. Any other unit has one waiter until it is given up,
+	// because single beats time out together.
+	waiters int
+
+	// A follower's frame passes its outcome to reply.
 	reply func([]registry.Result, Commit, error)
 
-	callbacks []callback  // for single beats from BeatLater
-	timeout   *time.Timer // calls expireCallbacks; nil if no timer is set
-	toNotify  []callback  // the callbacks to call when the unit is answered
+	// Renewals pass theirs to callbacks: one for each single beat, or else one for the unit.
+	callbacks []func(RenewalResult)
+	toNotify  []func(RenewalResult) // has the callbacks once the unit has ended in time
+	timer     *unitTimer            // nil without callbacks, or without Config.Timeout
 
-	waiters   int   // number of callbacks and of callers that wait for done
-	abandoned []int // tickets of single beats whose callers have given up
-	timedOut  []int // tickets of renewals that are sent although they timed out; they count as waiters
-	tickets   []int // ticket of each beat, ascending; nil if it is the index of the beat
-	place     place // in the batch
-	done      chan struct{}
-	results   []registry.Result // results, commit and err are set before done is closed
-	commit    Commit
-	err       error
+	// The callers of a command or a barrier wait for done. The other fields are set before it is closed.
+	done    chan struct{}
+	results []registry.Result
+	commit  Commit
+	err     error
 }
 
 // newUnit returns a unit of commands that are sent and answered together, in their
 // order. The Renew commands at its beginning may move to the front of the batch.
 func newUnit(commands ...registry.Command) *unit {
-	u := &unit{waiters: 1, retryable: true, done: make(chan struct{})}
+	u := &unit{waiters: 1, retryable: true}
 	if len(commands) > 0 {
 		if r, ok := commands[0].(*registry.Renew); ok && r.NS == "" {
 			u.trusted, u.verified, commands = true, r.Beats, commands[1:]
@@ -62,12 +63,14 @@ func newUnit(commands ...registry.Command) *unit {
 	return u
 }
 
-// newBeatUnit returns a unit that single beats can join until it is sent. Each beat
-// gets a ticket, with which its caller finds the result.
+// newBeatUnit returns a unit that single beats can join until it is sent.
 func newBeatUnit(capacity int) *unit {
 	return &unit{
-		trusted: true, retryable: true, done: make(chan struct{}),
-		verified: make(registry.Beats, 0, capacity*registry.BeatSize),
+		trusted:   true,
+		retryable: true,
+		waiters:   1,
+		verified:  make(registry.Beats, 0, capacity*registry.BeatSize),
+		callbacks: make([]func(RenewalResult), 0, capacity),
 	}
 }
 
@@ -108,71 +111,25 @@ func (u *unit) measure() {
 // isRenewal says whether the unit belongs into the queue of renewals.
 func (u *unit) isRenewal() bool { return u.trusted || u.load.hasRenewals() }
 
-// addBeat adds a single beat and returns its ticket.
-func (u *unit) addBeat(epoch, seq uint64) (ticket int) {
-	ticket = u.verified.Len()
+// addBeat adds a single beat, whose result goes to done.
+func (u *unit) addBeat(epoch, seq uint64, done func(RenewalResult)) {
 	u.verified = u.verified.Append(epoch, seq)
-	u.waiters++
+	u.callbacks = append(u.callbacks, done)
 	u.load.beats++
 	u.load.singles++
-	return ticket
-}
-
-// abandonTimedOut gives up the renewals that were kept after their timeout.
-func (u *unit) abandonTimedOut() {
-	u.waiters -= len(u.timedOut)
-	u.abandoned, u.timedOut = append(u.abandoned, u.timedOut...), nil
-}
-
-// dropAbandoned removes the single beats whose callers have given up. It creates a new
-// slice, because MarkHeard may be reading the old one.
-func (u *unit) dropAbandoned() {
-	if len(u.abandoned) == 0 {
-		return
-	}
-	slices.Sort(u.abandoned)
-	beats := make(registry.Beats, 0, u.waiters*registry.BeatSize)
-	tickets := make([]int, 0, u.waiters)
-	for i := range u.verified.Len() {
-		ticket := u.ticketAt(i)
-		if _, left := slices.BinarySearch(u.abandoned, ticket); left {
-			continue
-		}
-		beats = beats.Append(u.verified.At(i))
-		tickets = append(tickets, ticket)
-	}
-	u.verified, u.tickets, u.abandoned = beats, tickets, nil
-	u.load.beats, u.load.singles = len(tickets), len(tickets)
-}
-
-func (u *unit) ticketAt(i int) int {
-	if u.tickets == nil {
-		return i
-	}
-	return u.tickets[i]
-}
-
-// beatResult returns the result of the single beat with that ticket. It may be called
-// only after done was closed.
-func (u *unit) beatResult(ticket int) (registry.BeatResult, Commit, error) {
-	if u.err != nil {
-		return registry.BeatResult{}, Commit{}, u.err
-	}
-	if u.tickets != nil {
-		ticket, _ = slices.BinarySearch(u.tickets, ticket)
-	}
-	return u.results[0].Beats[ticket], Commit{Index: u.commit.Index, Revision: u.commit.Revision, WaitEnded: u.waitEnded}, nil
 }
 
 // respond gives the outcome to all callers that wait for the unit.
 func (u *unit) respond(results []registry.Result, commit Commit, err error) {
-	if u.reply != nil {
+	switch {
+	case u.reply != nil:
 		u.reply(results, commit, err)
-		return
+	case u.done != nil:
+		u.results, u.commit, u.err = results, commit, err
+		close(u.done)
+	default:
+		u.respondToRenewals(results, commit, err)
 	}
-	u.results, u.commit, u.err = results, commit, err
-	close(u.done)
-	u.notifyCallers(u.toNotify)
 }
 
 // queue is a linked list of units in the order of their arrival. The units contain the

@@ -98,12 +98,9 @@ type shed struct {
 
 // renewals has all the ways to send a renewal.
 var renewals = map[string]func(*shed, int) <-chan answer{
-	"beat":  func(s *shed, _ int) <-chan answer { return s.beat(s.ctx, 1, s.next()) },
-	"later": func(s *shed, _ int) <-chan answer { return s.later(1, s.next()) },
-	"named": func(s *shed, _ int) <-chan answer {
-		return s.do(s.ctx, &registry.RenewNamed{ID: "x", Epoch: 1, Seq: s.next()})
-	},
-	"group": func(s *shed, n int) <-chan answer { return s.group(s.ctx, "n", span(1, n)) },
+	"beat":  func(s *shed, _ int) <-chan answer { return s.beat(1, s.next()) },
+	"named": func(s *shed, _ int) <-chan answer { return s.named("x", 1, s.next()) },
+	"group": func(s *shed, n int) <-chan answer { return s.group("n", span(1, n)) },
 	"frame": func(s *shed, n int) <-chan answer { return s.forward(&registry.Renew{Beats: span(1, n)}) },
 	"frame of named": func(s *shed, _ int) <-chan answer {
 		return s.forward(&registry.RenewNamed{ID: "x", Epoch: 1, Seq: s.next()})
@@ -238,10 +235,8 @@ func TestOrderOfShedding(t *testing.T) {
 		s.collect()
 		check := func(when string, renewalsRefused, othersRefused bool) {
 			t.Helper()
-			for _, name := range []string{"beat", "later"} {
-				if got := refused(renewals[name](s, 1)); got != renewalsRefused {
-					t.Errorf("%s: %s refused is %v", when, name, got)
-				}
+			if got := refused(s.beat(1, s.next())); got != renewalsRefused {
+				t.Errorf("%s: beat refused is %v", when, got)
 			}
 			for name, other := range others {
 				if got := refused(other(s)); got != othersRefused {
@@ -251,7 +246,7 @@ func TestOrderOfShedding(t *testing.T) {
 		}
 		fill := func(upTo int) {
 			for b.Stats().Singles < upTo {
-				b.later(1, s.next())
+				b.beat(1, s.next())
 			}
 		}
 		check("with room", false, false)
@@ -283,12 +278,12 @@ func TestAFullRoomForCommandsIsNoneOfRenewals(t *testing.T) {
 		follower.await(follower.ctx)
 		first := stream.next(t)
 		a := follower.do(follower.ctx, grant("a"))
-		named := follower.do(follower.ctx, &registry.RenewNamed{ID: "x", Epoch: 9, Seq: 1})
-		beat := follower.beat(follower.ctx, 1, 1)
+		named := follower.named("x", 9, 1)
+		beat := follower.beat(1, 1)
 		first.commit(1)
 		second := stream.next(t)
 		checkShape(t, second, "renew()1 named-x ")
-		b := follower.beat(follower.ctx, 2, 1)
+		b := follower.beat(2, 1)
 		second.commit(2)
 		third := stream.next(t)
 		checkShape(t, third, "grant-a ")
@@ -336,7 +331,7 @@ func TestOverload(t *testing.T) {
 		}
 		overloaded(b.do(b.ctx, grant("a")))
 		for range 49 {
-			b.beat(b.ctx, 1, 1)
+			b.beat(1, 1)
 		}
 		if !b.Evidence().Commits {
 			t.Error("no renewal was refused yet")
@@ -344,23 +339,23 @@ func TestOverload(t *testing.T) {
 		cancel() // there is room again
 		synctest.Wait()
 		blocked(t, b.do(b.ctx, grant("a")))
-		b.beat(b.ctx, 1, 1)
+		b.beat(1, 1)
 		overloaded(b.do(b.ctx, grant("b"))) // single beats take half of their room
 		for range 50 {
-			blocked(t, b.beat(b.ctx, 1, 1))
+			blocked(t, b.beat(1, 1))
 		}
-		overloaded(b.beat(b.ctx, 1, 1))
-		overloaded(b.do(b.ctx, &registry.RenewNamed{}))
-		blocked(t, b.group(b.ctx, "n", span(1, 1000-16)))
-		blocked(t, b.group(b.ctx, "n", span(1, 1))) // a group counts as 16 beats at least
-		overloaded(b.group(b.ctx, "n", span(1, 1)))
+		overloaded(b.beat(1, 1))
+		overloaded(b.named("x", 1, 1))
+		blocked(t, b.group("n", span(1, 1000-16)))
+		blocked(t, b.group("n", span(1, 1))) // a group counts as 16 beats at least
+		overloaded(b.group("n", span(1, 1)))
 		overloaded(b.await(b.ctx))
 		for range 2 {
 			if b.Evidence().Commits {
 				t.Error("renewals are refused, and it does not say so")
 			}
 		}
-		overloaded(b.beat(b.ctx, 1, 1))
+		overloaded(b.beat(1, 1))
 		<-time.After(time.Second)
 		if b.Evidence().Commits || !b.Evidence().Commits {
 			t.Error("the refusal since the last call is told once, then it is over")

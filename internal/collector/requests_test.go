@@ -26,16 +26,16 @@ func TestLostLeadership(t *testing.T) {
 				old, next := newHand(), newHand()
 				b.await(b.ctx)
 				grant := b.do(b.ctx, grant("a"))
-				one := b.beat(b.ctx, 1, 1)
-				two := b.beat(b.ctx, 2, 1)
-				named := b.do(b.ctx, &registry.RenewNamed{ID: "x", Epoch: 9, Seq: 1})
-				group := b.group(b.ctx, "n", pack(4, 1))
+				one := b.beat(1, 1)
+				two := b.beat(2, 1)
+				named := b.named("x", 9, 1)
+				group := b.group("n", pack(4, 1))
 				b.Attach(old, true)
 				s := old.next(t)
 				checkShape(t, s, "renew()2 renew(n)1 named-x grant-a ")
 				b.Attach(nil, false)
 				s.fail(test.err)
-				three := b.beat(b.ctx, 3, 1)
+				three := b.beat(3, 1)
 				for _, c := range []<-chan answer{one, two, named, group} {
 					blocked(t, c)
 				}
@@ -72,7 +72,7 @@ func TestComesBackInFront(t *testing.T) {
 				b.Attach(old, false)
 				var calls []<-chan answer
 				for seq := range uint64(3) {
-					calls = append(calls, b.beat(b.ctx, 7, seq+1))
+					calls = append(calls, b.beat(7, seq+1))
 				}
 				flights := []sent{old.next(t), old.next(t)}
 				b.Attach(nil, false)
@@ -109,7 +109,7 @@ func TestOtherErrors(t *testing.T) {
 		bubble(t, Config{}, func(t *testing.T, b *bench) {
 			h := newHand()
 			b.Attach(h, false)
-			beat := b.beat(b.ctx, 1, 1)
+			beat := b.beat(1, 1)
 			do := b.do(b.ctx, grant("a"))
 			h.next(t).fail(err)
 			h.next(t).fail(err)
@@ -126,12 +126,12 @@ func TestOtherErrors(t *testing.T) {
 // TestRest: a sink that fails at once is tried less and less often, and not at all when
 // the callers have given up. A new sink is tried at once.
 func TestRest(t *testing.T) {
-	bubble(t, Config{}, func(t *testing.T, b *bench) {
+	bubble(t, Config{Timeout: 2 * time.Second}, func(t *testing.T, b *bench) {
 		failing := newHand()
 		b.Attach(failing, false)
 		ctx, cancel := context.WithTimeout(b.ctx, 2*time.Second)
 		defer cancel()
-		a := b.beat(ctx, 1, 1)
+		a := b.beat(1, 1)
 		tries := 0
 		for ctx.Err() == nil {
 			select {
@@ -144,31 +144,36 @@ func TestRest(t *testing.T) {
 		if tries < 5 || tries > 50 {
 			t.Errorf("%d tries in 2 s", tries)
 		}
-		if err := got(t, a).err; !errors.Is(err, ErrNoLeader) || !errors.Is(err, context.DeadlineExceeded) {
+		if err := got(t, a).err; !errors.Is(err, ErrNoLeader) || !errors.Is(err, errTimeout) {
 			t.Errorf("got %v", err)
 		}
 		next := newHand()
-		beat := b.beat(b.ctx, 2, 1)
+		beat := b.beat(2, 1)
 		b.Attach(next, false)
 		next.next(t).commit(1)
 		checkBeats(t, got(t, beat), 2, 1)
 	})
 }
 
-// TestCallerLeaves: a request whose caller has given up is not sent or retried, and
-// takes no room. Requests in the same unit are not affected.
+// TestCallerLeaves: a request that was given up is not sent or retried, and takes no
+// room. Later requests are not affected.
 func TestCallerLeaves(t *testing.T) {
-	bubble(t, Config{}, func(t *testing.T, b *bench) {
+	bubble(t, Config{Timeout: time.Second}, func(t *testing.T, b *bench) {
+		one, three, group := b.beat(1, 1), b.beat(3, 1), b.group("n", pack(5, 1))
+		<-time.After(500 * time.Millisecond)
+		two, four := b.beat(2, 1), b.beat(4, 1)
 		gone, cancel := context.WithCancel(b.ctx)
-		one, two, three := b.beat(gone, 1, 1), b.beat(b.ctx, 2, 1), b.beat(gone, 3, 1)
-		four := b.beat(b.ctx, 4, 1)
-		group, do, barrier := b.group(gone, "n", pack(5, 1)), b.do(gone, grant("a")), b.await(gone)
+		do, barrier := b.do(gone, grant("a")), b.await(gone)
+
 		cancel()
-		for _, c := range []<-chan answer{one, three, group, do, barrier} {
+		for _, c := range []<-chan answer{do, barrier} {
 			if a := got(t, c); !errors.Is(a.err, ErrNoLeader) || !errors.Is(a.err, context.Canceled) {
 				t.Errorf("got %v", a.err)
 			}
 		}
+		<-time.After(500 * time.Millisecond)
+		lost(t, one, three, group)
+
 		h := newHand()
 		b.Attach(h, false)
 		s := h.next(t)
@@ -183,31 +188,54 @@ func TestCallerLeaves(t *testing.T) {
 	})
 }
 
-// TestCallerLeavesInFlight: the call returns at once. If the batch fails later, its
-// beat is not retried.
-func TestCallerLeavesInFlight(t *testing.T) {
-	bubble(t, Config{}, func(t *testing.T, b *bench) {
+// TestRenewalTimesOutInFlight: its caller gets the error at once. If the batch fails later, the
+// renewal is not retried.
+func TestRenewalTimesOutInFlight(t *testing.T) {
+	bubble(t, Config{Timeout: time.Second}, func(t *testing.T, b *bench) {
 		h := newHand()
-		gone, cancel := context.WithCancel(b.ctx)
-		one, two := b.beat(gone, 1, 1), b.beat(b.ctx, 2, 1)
-		group := b.group(gone, "", pack(3, 1))
+		one, group := b.beat(1, 1), b.group("", pack(3, 1))
+		<-time.After(500 * time.Millisecond)
+		two := b.beat(2, 1)
 		b.Attach(h, false)
 		s := h.next(t)
 		checkShape(t, s, "renew()3 ")
-		cancel()
-		for _, c := range []<-chan answer{one, group} {
-			if a := got(t, c); !errors.Is(a.err, ErrNoLeader) {
-				t.Errorf("got %v", a.err)
-			}
-		}
+
+		<-time.After(500 * time.Millisecond)
+		lost(t, one, group)
 		blocked(t, two)
+
 		s.fail(ErrNoLeader)
-		<-time.After(time.Second)
+		<-time.After(failurePauseMax)
 		s = h.next(t)
 		checkShape(t, s, "renew()1 ")
 		s.commit(1)
 		checkBeats(t, got(t, two), 2, 1)
 		h.none(t)
+		blocked(t, one) // it gets no second result
+	})
+}
+
+// TestEachRenewalHasItsOwnTimeout: the timer of a renewal that has ended serves the next one.
+func TestEachRenewalHasItsOwnTimeout(t *testing.T) {
+	bubble(t, Config{Timeout: time.Second}, func(t *testing.T, b *bench) {
+		h := newHand()
+		b.Attach(h, false)
+		for range 10 {
+			committed := b.group("n", pack(1, 1))
+			<-time.After(600 * time.Millisecond)
+			h.next(t).commit(1)
+			checkBeats(t, got(t, committed), 1, 1)
+
+			late := b.named("x", 2, 1)
+			<-time.After(time.Second - time.Nanosecond)
+			blocked(t, late)
+			<-time.After(time.Nanosecond)
+			lost(t, late)
+
+			h.next(t).commit(2)
+			blocked(t, late)
+			blocked(t, committed)
+		}
 	})
 }
 
@@ -216,7 +244,7 @@ func TestCallerLeavesInFlight(t *testing.T) {
 func TestAllLeave(t *testing.T) {
 	bubble(t, Config{Timeout: time.Second}, func(t *testing.T, b *bench) {
 		for i := range 100 {
-			b.beat(b.ctx, uint64(i), 1)
+			b.beat(uint64(i), 1)
 		}
 		b.do(b.ctx, grant("a"))
 		b.await(b.ctx)
@@ -243,11 +271,11 @@ func TestStop(t *testing.T) {
 		c.Attach(h, true)
 		flying := c.do(c.ctx, grant("flying"))
 		s := h.next(t)
-		beat, do := c.beat(c.ctx, 1, 1), c.do(c.ctx, grant("a"))
+		beat, do := c.beat(1, 1), c.do(c.ctx, grant("a"))
 		frame := c.forward(grant("f"))
 		stop()
 		<-ran
-		late, lateFrame := c.beat(c.ctx, 2, 1), c.forward(grant("g"))
+		late, lateFrame := c.beat(2, 1), c.forward(grant("g"))
 		for _, call := range []<-chan answer{beat, do, frame, late, lateFrame, c.await(c.ctx)} {
 			if a := got(t, call); !errors.Is(a.err, ErrNotSent) {
 				t.Errorf("got %v", a.err)
@@ -264,13 +292,13 @@ func TestStop(t *testing.T) {
 	})
 }
 
-func TestLaterIsToldOnce(t *testing.T) {
+func TestBeatIsToldOnce(t *testing.T) {
 	bubble(t, Config{MaxInFlight: 1}, func(t *testing.T, b *bench) {
 		h := newHand()
 		b.Attach(h, false)
-		one, two := b.later(1, 1), b.beat(b.ctx, 2, 1)
+		one, two := b.beat(1, 1), b.beat(2, 1)
 		first := h.next(t)
-		three := b.later(3, 1)
+		three := b.beat(3, 1)
 		first.commit(1)
 		checkBeats(t, got(t, one), 1, 1)
 		second := h.next(t)
@@ -293,15 +321,15 @@ func lost(t *testing.T, answers ...<-chan answer) {
 	}
 }
 
-// TestLaterTimesOut: a beat is given up in time, and is not sent to a leader that
+// TestBeatTimesOut: a beat is given up in time, and is not sent to a leader that
 // comes later.
-func TestLaterTimesOut(t *testing.T) {
+func TestBeatTimesOut(t *testing.T) {
 	bubble(t, Config{Timeout: time.Second}, func(t *testing.T, b *bench) {
-		one := b.later(1, 1)
+		one := b.beat(1, 1)
 		<-time.After(100 * time.Millisecond)
-		two := b.later(2, 1) // joins the same unit, which is younger than an eighth of the timeout
+		two := b.beat(2, 1) // joins the same unit, which is younger than an eighth of the timeout
 		<-time.After(400 * time.Millisecond)
-		three := b.later(3, 1)
+		three := b.beat(3, 1)
 		blocked(t, one)
 		<-time.After(500 * time.Millisecond)
 		lost(t, one, two)
@@ -317,27 +345,27 @@ func TestLaterTimesOut(t *testing.T) {
 	})
 }
 
-// TestLaterIsToldWhenItsUnitWaitsOn: other callers may keep a unit in the queue, so
-// that its callbacks can time out several times.
-func TestLaterIsToldWhenItsUnitWaitsOn(t *testing.T) {
+// TestBeatsTimeOutOneAfterTheOther: a beat that arrives before or after another one has timed
+// out gets its own timeout.
+func TestBeatsTimeOutOneAfterTheOther(t *testing.T) {
 	bubble(t, Config{Timeout: time.Second}, func(t *testing.T, b *bench) {
-		one := b.later(1, 1)
+		one := b.beat(1, 1)
 		<-time.After(900 * time.Millisecond)
-		b.beat(b.ctx, 2, 1) // keeps the unit in the queue
+		two := b.beat(2, 1)
 		<-time.After(200 * time.Millisecond)
-		three := b.later(3, 1)
+		three := b.beat(3, 1)
 		<-time.After(time.Second)
-		lost(t, one, three)
+		lost(t, one, two, three)
 		if l, units := b.held(); units != 0 || l != (load{}) {
 			t.Errorf("%d units are left: %+v", units, l)
 		}
 	})
 }
 
-func TestLaterIsRefused(t *testing.T) {
+func TestBeatIsRefused(t *testing.T) {
 	bubble(t, Config{MaxSingles: 1}, func(t *testing.T, b *bench) {
-		b.later(1, 1)
-		if a := got(t, b.later(2, 1)); !errors.Is(a.err, ErrOverloaded) {
+		b.beat(1, 1)
+		if a := got(t, b.beat(2, 1)); !errors.Is(a.err, ErrOverloaded) {
 			t.Errorf("got %v", a.err)
 		}
 	})

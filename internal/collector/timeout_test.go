@@ -13,7 +13,7 @@ func TestTimedOutRenewalsGoToTheSlowSinkOnly(t *testing.T) {
 				b.Attach(h, false)
 				b.await(b.ctx)
 				slow := h.next(t)
-				requests := []<-chan answer{b.beat(b.ctx, 1, 1), b.later(2, 1), b.group(b.ctx, "n", pack(3, 1)), b.do(b.ctx, grant("a"))}
+				requests := []<-chan answer{b.beat(1, 1), b.beat(2, 1), b.group("n", pack(3, 1)), b.do(b.ctx, grant("a"))}
 				<-time.After(2 * time.Second)
 				lost(t, requests...)
 				if then == "is replaced" {

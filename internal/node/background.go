@@ -4,6 +4,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -21,39 +22,46 @@ const (
 	maxUnreportedWait = 100 * time.Millisecond
 )
 
-// waitObserver is an optional interface, see api.BackgroundWaiter.
-type waitObserver interface {
-	BeatWaited(token uint64, d time.Duration)
-}
-
-// backgroundWait returns how long count renewals may wait together if their client does not wait for the
-// response. The one that can wait least decides.
-func (n *Node) backgroundWait(count int, beat func(i int) (epoch, seq uint64), reported bool) (wait time.Duration) {
-	if n.collector.CommitsQuickly() { // else the wait could make the request time out
-		lag := n.pulses.ClockLag()
-		n.store.View(func(r *registry.Replica, mono time.Duration) {
-			ttl := time.Duration(math.MaxInt64)
-			for i := range count {
-				epoch, seq := beat(i)
-				ttl = min(ttl, r.RoutineTTL(epoch, seq, mono))
-			}
-			if lag > ttl/4 { // the lease may be much closer to its end than this replica knows
-				return
-			}
-
-			limit := ttl / waitsPerTTL
-			if !reported {
-				limit = min(limit, maxUnreportedWait)
-			}
-			wait = untilRoundEnds(time.Duration(r.ClusterNow(mono))*time.Millisecond, limit)
-		})
+// backgroundWait returns how long a renewal may wait for others.
+func (n *Node) backgroundWait(renewal *api.Renewal) (wait time.Duration) {
+	// While commits are slow, the wait could make the request time out.
+	if renewal.Wait == api.NoWait || !n.collector.CommitsQuickly() {
+		return 0
 	}
+
+	lag := n.pulses.ClockLag()
+	n.store.View(func(r *registry.Replica, mono time.Duration) {
+		ttl := shortestRoutineTTL(r, renewal, mono)
+		if lag > ttl/4 { // the lease may be much closer to its end than this replica knows
+			return
+		}
+
+		limit := ttl / waitsPerTTL
+		if renewal.Wait == api.UnreportedWait {
+			limit = min(limit, maxUnreportedWait)
+		}
+		wait = untilRoundEnds(time.Duration(r.ClusterNow(mono))*time.Millisecond, limit)
+	})
 	return wait
 }
 
-// timeWaited returns for how long renewals did wait that were allowed to, from began and for at most wait.
-func timeWaited(began time.Time, wait time.Duration, at collector.Commit) time.Duration {
-	return max(0, min(wait, at.WaitEnded.Sub(began), time.Since(began)))
+// shortestRoutineTTL returns the RoutineTTL of the heartbeat in a renewal that can wait least.
+func shortestRoutineTTL(r *registry.Replica, renewal *api.Renewal, mono time.Duration) time.Duration {
+	if renewal.Batch == nil {
+		return r.RoutineTTL(renewal.Epoch, renewal.Seq, mono)
+	}
+
+	ttl := time.Duration(math.MaxInt64)
+	for i := range renewal.Batch.Len() {
+		epoch, seq := renewal.Batch.At(i)
+		ttl = min(ttl, r.RoutineTTL(epoch, seq, mono))
+	}
+	return ttl
+}
+
+// timeWaited returns how long a renewal did wait that was allowed to, from began and for at most wait.
+func timeWaited(began time.Time, wait time.Duration, ended time.Time) time.Duration {
+	return max(0, min(wait, ended.Sub(began), time.Since(began)))
 }
 
 // untilRoundEnds returns the wait in the longest round whose waits never exceed limit, or 0 if there is

@@ -223,7 +223,7 @@ func TestBacklogOnAFollowerSuspendsExpiry(t *testing.T) {
 		c.delayWrites(500 * time.Millisecond)
 		defer c.delayWrites(0)
 		for range 20 {
-			go func() { _, _, _ = follower.Beats(c.t.Context(), "default", group) }()
+			follower.Renew(api.Renewal{NS: "default", Batch: group}, func(api.RenewalResult) {})
 		}
 		sleep(100 * time.Millisecond)
 		c.mustRequest(follower, "POST", "/v1/leases/a/heartbeat", wire.Heartbeat{Epoch: g.Epoch, Seq: 1}, 503)

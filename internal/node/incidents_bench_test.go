@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
@@ -90,6 +91,7 @@ func beatThroughMassDeath(b *testing.B, n *Node) (times []time.Duration) {
 	}
 	clients.Wait()
 	end := time.Now().Add(ttl + 2*time.Second)
+	var waiter api.RenewalWaiter
 	var mu sync.Mutex
 	for i := range survivors {
 		clients.Go(func() {
@@ -98,7 +100,7 @@ func beatThroughMassDeath(b *testing.B, n *Node) (times []time.Duration) {
 			time.Sleep(time.Until(firstDeath))
 			for seq := uint64(1); time.Now().Before(end); seq++ {
 				began := time.Now()
-				if _, _, err := n.Beat(b.Context(), "default", id, epoch, seq); err != nil {
+				if err := waiter.RenewAndWait(n, api.Renewal{NS: "default", ID: id, Epoch: epoch, Seq: seq}).Err; err != nil {
 					b.Error(err)
 					return
 				}

@@ -24,9 +24,6 @@ type beatBacklog struct {
 	waiting int
 }
 
-// BeatDone ignores the result of a heartbeat.
-func (w *beatBacklog) BeatDone(uint64, registry.BeatResult, collector.Commit, error) {}
-
 // fill adds heartbeats until ctx is done.
 func (w *beatBacklog) fill(ctx context.Context) {
 	for ctx.Err() == nil {
@@ -34,7 +31,7 @@ func (w *beatBacklog) fill(ctx context.Context) {
 		upTo := w.waiting
 		w.mu.Unlock()
 		for n := upTo - w.collector.Stats().Singles; n > 0; n-- {
-			w.collector.BeatLater(1, 1, time.Time{}, w, 0) // there is no such lease
+			w.collector.Renew(collector.Renewal{Epoch: 1, Seq: 1}, func(collector.RenewalResult) {}) // there is no such lease
 		}
 		sleep(2 * time.Millisecond)
 	}

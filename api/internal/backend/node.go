@@ -17,20 +17,12 @@ import (
 
 // Node is the node whose clients the API serves.
 type Node interface {
+	Renewer
+
 	// ID is the node id.
 	ID() string
 	// Do commits a command and returns when this node has applied it.
 	Do(ctx context.Context, cmd registry.Command, opts CommitOptions) (registry.Result, error)
-	// Beat renews one lease, and also returns the revision of the registry. When the
-	// beat is refused, this node has applied the command that is the reason. Beat
-	// returns within 2 s, whatever the context says.
-	Beat(ctx context.Context, ns, id string, epoch, seq uint64) (registry.BeatResult, uint64, error)
-	// BeatLater is Beat for callers that have many beats under way. It calls
-	// w.BeatDone exactly once and within 2 s, perhaps before it returns.
-	BeatLater(ns, id string, epoch, seq uint64, w BeatWaiter, token uint64)
-	// Beats renews leases of one namespace: one outcome for each beat. The node
-	// may keep beats after it has returned, and returns within 2 s.
-	Beats(ctx context.Context, ns string, beats registry.Beats) ([]registry.BeatResult, uint64, error)
 	// View calls its argument with the replica, which must not be kept. mono is the
 	// time of the view by the process clock.
 	View(func(r *registry.Replica, mono time.Duration))
@@ -73,13 +65,6 @@ type CommitOptions struct {
 	// applied in that order as long as the leader stays the same. It is not called if Do fails
 	// before that. It may be nil.
 	OnQueued func()
-}
-
-// BeatWaiter receives the results of BeatLater.
-type BeatWaiter interface {
-	// BeatDone receives the results that Beat would have returned. The node calls it
-	// from any goroutine. It must not block, and must not call the Node.
-	BeatDone(token uint64, r registry.BeatResult, revision uint64, err error)
 }
 
 // Consistency is how fresh the answer to a read has to be.
@@ -135,9 +120,3 @@ type Backup struct {
 	io.ReadCloser
 	Info wire.Backup
 }
-
-// BackgroundWaiter marks the BeatWaiter of a heartbeat that holds up no other request. The node
-// may delay such a heartbeat, so that more share an entry. If the BeatWaiter has a method
-// BeatWaited(token uint64, d time.Duration), the node reports the delay to it before BeatDone.
-// Otherwise the delay is at most 100 ms.
-type BackgroundWaiter struct{ BeatWaiter }

@@ -48,7 +48,7 @@ type Loop struct {
 
 	access access.Cached // what is known of the last token
 
-	beat ops.PendingBeat
+	waited time.Duration // how long the node delayed this request on purpose; metrics leave that out
 
 	waits    waits
 	now      time.Time // when the last answer was ready
@@ -59,7 +59,7 @@ type Loop struct {
 	further  bool      // this is not the first request of the connection
 	posted   bool      // the last request was a POST, so empty lines may follow
 	last     bool      // the answer has Connection: close
-	panicked bool      // BeatDone may still be called, so the loop must not be reused
+	panicked bool      // a heartbeat has panicked, which ends the connection
 }
 
 // loopBuffer is the size in bytes of the longest request, head and body, that a loop
@@ -80,9 +80,6 @@ func (s *Server) newLoop(c *conns.Conn) *Loop {
 
 // release keeps the memory for another connection.
 func (l *Loop) release() {
-	if l.panicked {
-		return
-	}
 	*l = Loop{out: l.out[:0], made: l.made[:0], date: l.date[:0]}
 	idleLoops.Put(l)
 }
@@ -262,7 +259,8 @@ func (l *Loop) renewLease(dst []byte) (int, []byte, error) {
 		return 0, nil, err
 	}
 	b.Background = l.asked.background
-	renewed, err := l.server.Renew(l.ns, l.id, b, &l.beat)
+	renewed, waited, err := l.server.Renew(l.ns, l.id, b)
+	l.waited = waited
 	if err != nil {
 		return 0, nil, err
 	}
@@ -278,10 +276,10 @@ func (l *Loop) answerRequest() verdict {
 	s, route, start := l.server, &l.server.routes[l.asked.kind], time.Now()
 	s.Metrics.InFlight.Inc()
 	l.access.Who.Trace = l.asked.trace
-	l.beat.Waited = 0
+	l.waited = 0
 	status, code := l.prepareAnswer(route)
 	s.Metrics.InFlight.Dec()
-	route.Metrics.Observe(status, l.now.Sub(start)-l.beat.Waited)
+	route.Metrics.Observe(status, l.now.Sub(start)-l.waited)
 	if s.LogsRequest(l.asked.trace) {
 		s.LogRequest(l.asked.trace, ops.Outcome{
 			RequestID: string(l.requestID), Route: route.Method + " " + route.Path, NS: l.ns, ID: l.id, Status: status, Code: code, Took: l.now.Sub(start),

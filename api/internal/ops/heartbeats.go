@@ -10,71 +10,48 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/groupcommit"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 )
 
-// PendingBeat is the backend.BeatWaiter of a caller that has one heartbeat in flight at a time.
-// The zero value is ready.
-type PendingBeat struct {
-	Waited time.Duration // how long the node delayed the heartbeat on purpose
+// Renew renews one lease, and returns within 2 s. waited is how long the node delayed the heartbeat
+// on purpose, even if it was refused.
+func (s *Service) Renew(ns, id string, b params.Beat) (renewed wire.Renewed, waited time.Duration, err error) {
+	renewal := backend.Renewal{NS: ns, ID: id, Epoch: b.Epoch, Seq: b.Seq, Wait: waitOf(b.Background)}
+	result := s.Renewals.RenewAndWait(s.Node, renewal)
+	s.CountBeat(ns, b, &result)
 
-	done     chan struct{} // capacity 1: BeatDone has set the fields below
-	result   registry.BeatResult
-	revision uint64
-	err      error
+	switch {
+	case result.Accepted():
+		renewed = render.Renewed(id, b.Epoch, b.Seq, &result.Beats[0], result.Revision)
+		renewed.WaitedMS = result.Waited.Milliseconds()
+	case result.Err != nil:
+		err = result.Err
+	default:
+		err = s.RefusedBeat(ns, id, b, result.Beats[0])
+	}
+	return renewed, result.Waited, err
 }
 
-// BeatWaited is called by the node, see backend.BackgroundWaiter.
-func (p *PendingBeat) BeatWaited(_ uint64, d time.Duration) { p.Waited = d }
-
-// BeatDone implements backend.BeatWaiter.
-func (p *PendingBeat) BeatDone(_ uint64, r registry.BeatResult, revision uint64, err error) {
-	p.result, p.revision, p.err = r, revision, err
-	p.done <- struct{}{}
+// waitOf returns the wait that a client has asked for; see wire.HeaderBackground.
+func waitOf(background bool) backend.Wait {
+	if background {
+		return backend.ReportedWait
+	}
+	return backend.NoWait
 }
 
-// Renew renews one lease, and returns within 2 s. p.Waited must be zero.
-func (s *Service) Renew(ns, id string, b params.Beat, p *PendingBeat) (wire.Renewed, error) {
-	if p.done == nil {
-		p.done = make(chan struct{}, 1)
-	}
-	var w backend.BeatWaiter = p
-	if b.Background {
-		w = backend.BackgroundWaiter{BeatWaiter: p}
-	}
-	s.Node.BeatLater(ns, id, b.Epoch, b.Seq, w, 0)
-	<-p.done
-	renewed, err := s.FinishBeat(ns, id, b, p.result, p.revision, p.err)
-	renewed.WaitedMS = p.Waited.Milliseconds()
-	return renewed, err
-}
-
-// FinishBeat counts a heartbeat and turns the node's result into an answer or a problem.
-func (s *Service) FinishBeat(ns, id string, b params.Beat, result registry.BeatResult, revision uint64, err error) (wire.Renewed, error) {
-	if s.CountBeat(ns, b, result.Code, err) {
-		return render.Renewed(id, b.Epoch, b.Seq, &result, revision), nil
-	}
-	if err == nil {
-		err = s.RefusedBeat(ns, id, b, result)
-	}
-	return wire.Renewed{}, err
-}
-
-// CountBeat records the outcome and the round trip of a heartbeat, and reports whether it was
-// accepted. It does not wait for the node.
-func (s *Service) CountBeat(ns string, b params.Beat, code core.Code, err error) (accepted bool) {
-	if err != nil {
+// CountBeat records the outcome and the round trip of a heartbeat. It does not wait for the node.
+func (s *Service) CountBeat(ns string, b params.Beat, result *backend.RenewalResult) {
+	if result.Err != nil {
 		s.Metrics.LostBeats.Inc()
-		return false
+		return
 	}
-	s.Metrics.BeatCounter(code).Inc()
-	accepted = code == core.OK || code == core.Duplicate
-	if accepted && b.RTT >= 0 {
+
+	s.Metrics.BeatCounter(result.Beats[0].Code).Inc()
+	if result.Accepted() && b.RTT >= 0 {
 		s.RTTs.Add(ns, b.Epoch, b.RTT)
 	}
-	return accepted
 }
 
 // RefusedBeat returns the problem for a heartbeat that was refused. When the lease has
@@ -99,15 +76,13 @@ func (s *Service) RenewBatch(ctx context.Context, who access.Caller, ns string, 
 		return wire.HeartbeatsResult{}, nil, err
 	}
 
-	var waited time.Duration
-	if o.Background {
-		ctx = groupcommit.WithBackground(ctx, &waited)
-	}
-	results, revision, err := s.renewAll(ctx, ns, admitted)
-	if err != nil {
+	renewed := s.renewAll(ctx, ns, admitted, waitOf(o.Background))
+	if renewed.Err != nil {
 		s.Metrics.LostBeats.Add(float64(beats.Len()))
-		return wire.HeartbeatsResult{}, nil, err
+		return wire.HeartbeatsResult{}, nil, renewed.Err
 	}
+
+	results := renewed.Beats
 	for i := 0; o.RTT >= 0 && i < len(results); i++ {
 		if code := results[i].Code; code == core.OK || code == core.Duplicate {
 			epoch, _ := beats.At(i)
@@ -116,23 +91,25 @@ func (s *Service) RenewBatch(ctx context.Context, who access.Caller, ns string, 
 	}
 
 	batch := s.sumUp(beats, results)
-	batch.Revision = revision
+	batch.Revision = renewed.Revision
 	if o.Background { // the API promises at least 1
-		batch.WaitedMS = max(waited.Milliseconds(), 1)
+		batch.WaitedMS = max(renewed.Waited.Milliseconds(), 1)
 	}
 	return batch, results, nil
 }
 
 // renewAll commits a batch. For an empty one it only checks that there is a leader.
-func (s *Service) renewAll(ctx context.Context, ns string, beats registry.Beats) (results []registry.BeatResult, revision uint64, err error) {
+func (s *Service) renewAll(ctx context.Context, ns string, beats registry.Beats, wait backend.Wait) backend.RenewalResult {
 	if beats.Len() > 0 {
-		return s.Node.Beats(ctx, ns, beats)
+		return s.Renewals.RenewAndWait(s.Node, backend.Renewal{NS: ns, Batch: beats, Wait: wait})
 	}
+
 	if err := s.AwaitConsistency(ctx, backend.Leader); err != nil {
-		return nil, 0, err
+		return backend.RenewalResult{Err: err}
 	}
+	var revision uint64
 	s.Node.View(func(replica *registry.Replica, _ time.Duration) { revision = replica.Revision() })
-	return nil, revision, nil
+	return backend.RenewalResult{Revision: revision}
 }
 
 // sumUp counts the outcomes of a batch and names the beats that were refused.

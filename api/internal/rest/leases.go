@@ -144,7 +144,10 @@ func (s *Leases) PostHeartbeat(ctx context.Context, r *exchange.Request) (exchan
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	renewed, err := s.renewLease(ctx, r, b)
+
+	b.Background = isBackground(r)
+	renewed, waited, err := s.Renew(r.NS, r.ID, b)
+	r.Start = r.Start.Add(waited) // metrics and logs leave the wait out
 	if err != nil {
 		return exchange.Response{}, err
 	}
@@ -153,16 +156,6 @@ func (s *Leases) PostHeartbeat(ctx context.Context, r *exchange.Request) (exchan
 	}
 	r.Scratch = render.AppendRenewed(r.Scratch[:0], &renewed)
 	return exchange.Response{Status: http.StatusOK, Raw: r.Scratch}, nil
-}
-
-func (s *Leases) renewLease(ctx context.Context, r *exchange.Request, b params.Beat) (wire.Renewed, error) {
-	if b.Background = isBackground(r); b.Background {
-		var pending ops.PendingBeat
-		defer func() { r.Start = r.Start.Add(pending.Waited) }() // metrics and logs leave the wait out
-		return s.Renew(r.NS, r.ID, b, &pending)
-	}
-	result, revision, err := s.Node.Beat(ctx, r.NS, r.ID, b.Epoch, b.Seq)
-	return s.FinishBeat(r.NS, r.ID, b, result, revision, err)
 }
 
 func isBackground(r *exchange.Request) bool {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
@@ -61,7 +62,7 @@ func (c *session) renewAfter(leaves []registry.Command, q call, token uint64) {
 			c.sendError(&q, err)
 			return
 		}
-		c.server.Node.BeatLater(q.ns, q.id, q.beat.Epoch, q.beat.Seq, c, token)
+		c.beginHeartbeat(&q, token, backend.NoWait)
 	})
 }
 

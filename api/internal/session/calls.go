@@ -15,7 +15,6 @@ type call struct {
 	weight int
 	ns, id string        // of the lease or mailbox that the request names
 	beat   params.Beat   // only of a heartbeat
-	waited time.Duration // see session.BeatWaited
 	step   time.Duration // only of a registration; see arrival.commitStep
 	hold   *budget.Hold  // of a read's response
 }

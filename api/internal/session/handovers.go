@@ -1,8 +1,7 @@
 package session
 
 import (
-	"context"
-
+	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
@@ -33,7 +32,7 @@ func (c *session) vouchForLost(lost []endedLease) {
 		defer problem.LogPanic(c.logger(), "reporting a handover")
 		for ns, beats := range byNS {
 			// This fails only in an election or an overload, after which the cluster trusts no silence.
-			_, _, _ = c.server.Node.Beats(context.Background(), ns, beats)
+			c.server.Renewals.RenewAndWait(c.server.Node, backend.Renewal{NS: ns, Batch: beats})
 		}
 	})
 }

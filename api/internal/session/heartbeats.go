@@ -2,7 +2,6 @@ package session
 
 import (
 	"context"
-	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/backend"
@@ -13,7 +12,7 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 )
 
-// renewLease begins to renew one lease. It is the hot path: the node calls BeatDone
+// renewLease begins to renew one lease. It is the hot path: the node calls finishHeartbeat
 // with the result, so no goroutine waits.
 func (c *session) renewLease(q *call) {
 	if !c.admitCall(q, access.OpRenew, q.id) {
@@ -28,20 +27,26 @@ func (c *session) renewLease(q *call) {
 	case ok && (len(lapsed) > 0 || c.server.Access.MustConfirmRenewal(c.caller)):
 		c.renewAfter(lapsed, *q, token)
 	case ok:
-		c.server.Node.BeatLater(q.ns, q.id, q.beat.Epoch, q.beat.Seq, c.waiterOf(q.beat), token)
+		c.beginHeartbeat(q, token, c.chooseWait(q.beat))
 	}
 }
 
-// waiterOf returns the waiter of a heartbeat, which tells the node whether the heartbeat may wait.
-func (c *session) waiterOf(b params.Beat) backend.BeatWaiter {
+// chooseWait returns whether the node may delay a heartbeat. Only the reader calls it.
+func (c *session) chooseWait(b params.Beat) backend.Wait {
 	switch {
 	case b.Background:
 		c.choosesWaits = true
-		return backend.BackgroundWaiter{BeatWaiter: c}
+		return backend.ReportedWait
 	case c.caller.HasTicket() && !c.choosesWaits && c.wasIdle():
-		return backend.BackgroundWaiter{BeatWaiter: struct{ backend.BeatWaiter }{c}} // hides BeatWaited, which keeps the wait short and unreported
+		return backend.UnreportedWait
 	}
-	return c
+	return backend.NoWait
+}
+
+// beginHeartbeat passes an admitted heartbeat to the node.
+func (c *session) beginHeartbeat(q *call, token uint64, wait backend.Wait) {
+	renewal := backend.Renewal{NS: q.ns, ID: q.id, Epoch: q.beat.Epoch, Seq: q.beat.Seq, Wait: wait, Token: token}
+	c.server.Node.Renew(renewal, c.onRenewed)
 }
 
 // renewDecoded is renewLease for a heartbeat that scanHeartbeat did not recognize.
@@ -55,45 +60,39 @@ func (c *session) renewDecoded(q *call, f *params.Members) {
 	c.renewLease(q)
 }
 
-// BeatWaited is called by the node, see backend.BackgroundWaiter.
-func (c *session) BeatWaited(token uint64, d time.Duration) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.calls.slots[token].waited = d
-}
-
-// BeatDone answers a heartbeat. The node calls it, and it must not wait for the node,
+// finishHeartbeat responds to a heartbeat. The node calls it, and it must not wait for the node,
 // so whatever has to read from the node runs on the writer.
-func (c *session) BeatDone(token uint64, r registry.BeatResult, revision uint64, err error) {
-	s := c.server
+func (c *session) finishHeartbeat(result backend.RenewalResult) {
 	c.mu.Lock()
-	q := c.calls.finish(token, false)
+	q := c.calls.finish(result.Token, false)
 	// After an error the client may renew with the same seq elsewhere, which must prevent a leave on close.
-	if err == nil && (r.Code == core.OK || r.Code == core.Duplicate) {
+	if result.Accepted() {
 		c.leases.noteSeq(q.beat.Epoch, q.beat.Seq)
 	}
 	c.mu.Unlock()
+
+	c.server.CountBeat(q.ns, q.beat, &result)
 	switch {
-	case s.CountBeat(q.ns, q.beat, r.Code, err):
-		c.answerRenewed(&q, &r, revision)
-	case err != nil:
-		c.sendError(&q, err)
+	case result.Accepted():
+		c.sendRenewed(&q, &result)
+	case result.Err != nil:
+		c.sendError(&q, result.Err)
 	default:
-		c.refuseBeat(q, r)
+		c.refuseBeat(q, result.Beats[0])
 	}
 }
 
-// refuseBeat answers a heartbeat that was refused. It runs on the writer, because the
+// refuseBeat responds to a heartbeat that was refused. It runs on the writer, because the
 // problem needs details from the node.
 func (c *session) refuseBeat(q call, r registry.BeatResult) {
 	c.runOnWriter(func() { c.sendError(&q, c.server.RefusedBeat(q.ns, q.id, q.beat, r)) })
 }
 
-// answerRenewed answers a heartbeat that was accepted. If the session does not own the lease
+// sendRenewed responds to a heartbeat that was accepted. If the session does not own the lease
 // yet, it will.
-func (c *session) answerRenewed(q *call, r *registry.BeatResult, revision uint64) {
-	renewed := render.Renewed(q.id, q.beat.Epoch, q.beat.Seq, r, revision)
-	renewed.WaitedMS = q.waited.Milliseconds()
+func (c *session) sendRenewed(q *call, result *backend.RenewalResult) {
+	renewed := render.Renewed(q.id, q.beat.Epoch, q.beat.Seq, &result.Beats[0], result.Revision)
+	renewed.WaitedMS = result.Waited.Milliseconds()
 	// The functions are called by name, and not through c.format, so that these two
 	// arrays stay on the stack.
 	var body, frame [512]byte

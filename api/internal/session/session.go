@@ -12,6 +12,7 @@ import (
 	"github.com/gorilla/websocket"
 
 	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/exchange"
@@ -41,6 +42,8 @@ type session struct {
 	openedAt  time.Time
 	isGoSDK   bool // see recordRedelivery
 	hasParts  bool // the subprotocol is wire.SessionParts
+
+	onRenewed func(backend.RenewalResult) // finishHeartbeat, bound once so that no heartbeat allocates
 
 	wantsMisses atomic.Bool // see wire.MissedMessages
 
@@ -149,6 +152,7 @@ func newSession(s *Server, format *frameFormat) *session {
 	c := &session{server: s, format: format, openedAt: time.Now()}
 	c.requestedAt, c.arrival.period = c.openedAt, s.newcomers.add(c.openedAt.Sub(s.started))
 	c.weightFreed.L, c.leases.session, c.writer.session = &c.mu, c, c
+	c.onRenewed = c.finishHeartbeat
 	c.open, c.endOpen = context.WithCancel(context.Background())
 	c.wakeups.Store(writerRuns) // until writer.start
 	return c

@@ -55,8 +55,11 @@ func BenchmarkForwardedBeat(b *testing.B) {
 	var callers sync.WaitGroup
 	for caller := range uint64(512) {
 		callers.Go(func() {
+			results := make(chan collector.RenewalResult, 1)
+			done := func(r collector.RenewalResult) { results <- r }
 			for seq := uint64(1); left.Add(-1) >= 0; seq++ {
-				if _, _, err := follower.Beat(ctx, caller, seq); err != nil {
+				follower.Renew(collector.Renewal{Epoch: caller, Seq: seq}, done)
+				if err := (<-results).Err; err != nil {
 					b.Error(err)
 					return
 				}

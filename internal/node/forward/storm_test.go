@@ -158,16 +158,24 @@ func (s *linkStorm) runClient(ctx context.Context, c *collector.Collector, n int
 	}
 }
 
-// sendBeat renews a lease by a single heartbeat or by a batch with one.
+// sendBeat renews a lease by a single heartbeat or by a batch with one. It gives up when ctx ends.
 func (s *linkStorm) sendBeat(ctx context.Context, c *collector.Collector, epoch, seq uint64, rnd *rand.Rand) (registry.BeatResult, collector.Commit, error) {
-	if rnd.IntN(3) > 0 {
-		return c.Beat(ctx, epoch, seq)
+	renewal := collector.Renewal{Epoch: epoch, Seq: seq}
+	if rnd.IntN(3) == 0 {
+		renewal = collector.Renewal{NS: []string{"", "n"}[rnd.IntN(2)], Group: registry.Beats(nil).Append(epoch, seq)}
 	}
-	r, at, err := c.Beats(ctx, []string{"", "n"}[rnd.IntN(2)], registry.Beats(nil).Append(epoch, seq))
-	if err != nil {
-		return registry.BeatResult{}, at, err
+	results := make(chan collector.RenewalResult, 1)
+	c.Renew(renewal, func(r collector.RenewalResult) { results <- r })
+
+	select {
+	case r := <-results:
+		if r.Err != nil {
+			return registry.BeatResult{}, r.Commit, r.Err
+		}
+		return r.Beats[0], r.Commit, nil
+	case <-ctx.Done():
+		return registry.BeatResult{}, collector.Commit{}, collector.ErrNoLeader
 	}
-	return r[0], at, nil
 }
 
 // checkReadIndex checks that the leader's read index covers an entry that was acknowledged

@@ -80,16 +80,15 @@ func (*Node) Do(_ context.Context, cmd registry.Command, opts backend.CommitOpti
 	return registry.Result{Lease: lease, RemainingMS: int64(g.TTL), Revision: Epoch, ReplacedEpoch: Epoch - 1}, nil
 }
 
-func (*Node) Beat(context.Context, string, string, uint64, uint64) (registry.BeatResult, uint64, error) {
-	return registry.BeatResult{TTL: 10_000, RemainingMS: 10_000}, Epoch, nil
-}
+// accepted is the outcome of every single heartbeat.
+var accepted = []registry.BeatResult{{TTL: 10_000, RemainingMS: 10_000}}
 
-func (*Node) BeatLater(_, _ string, _, _ uint64, w backend.BeatWaiter, token uint64) {
-	w.BeatDone(token, registry.BeatResult{TTL: 10_000, RemainingMS: 10_000}, Epoch, nil)
-}
-
-func (*Node) Beats(_ context.Context, _ string, beats registry.Beats) ([]registry.BeatResult, uint64, error) {
-	return make([]registry.BeatResult, beats.Len()), Epoch, nil
+func (*Node) Renew(r backend.Renewal, done func(backend.RenewalResult)) {
+	result := backend.RenewalResult{Beats: accepted, Revision: Epoch, Token: r.Token}
+	if r.Batch != nil {
+		result.Beats = make([]registry.BeatResult, r.Batch.Len())
+	}
+	done(result)
 }
 
 func (*Node) ID() string                                       { return "n1" }
