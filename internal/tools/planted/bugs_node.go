@@ -7,6 +7,10 @@ var nodeBugs = []Bug{
 	staleSeqAccepted,
 	bug("StaleReads", "a linearizable read sees whatever this replica has applied",
 		replace("internal/node/reads.go", "if level == api.Local {", "if true {")),
+	bug("EarlyRenewals", "a renewal succeeds before it is committed",
+		uncommittedRenewal("true", "n.collector.Renew(collector.Renewal{Epoch: r.Epoch, Seq: r.Seq}, func(collector.RenewalResult) {})")),
+	bug("DeposedRenewals", "a node without a leader acknowledges renewals by itself",
+		uncommittedRenewal("!n.store.IsLeader() && n.uplink.Link() == nil", "")),
 	bug("RepeatsCommands", "a command whose response was lost is sent once more",
 		replace("internal/node/forward/link.go",
 			`indeterminateError(fmt.Errorf("the link to the leader broke: %w", cause))`, "collector.ErrNotSent")),
@@ -30,4 +34,22 @@ var nodeBugs = []Bug{
 		remove("internal/node/faults_test.go", "s.copyDirectories(saved, names)"),
 		replace("internal/node/faults_test.go", "for _, n := range names {\n\t\ts.nodeNamed(n).disk.close()",
 			"s.copyDirectories(saved, names); sleep(3 * time.Second); for _, n := range names { s.nodeNamed(n).disk.close()")),
+}
+
+// uncommittedRenewal lets a node acknowledge a heartbeat from its own replica if a condition holds.
+// It then runs a statement.
+func uncommittedRenewal(condition, statement string) edit {
+	return after("internal/node/renew.go", "case n.holdsEpoch(r.NS, r.ID, r.Epoch):", `
+		early := api.RenewalResult{Token: r.Token}
+		n.store.View(func(replica *registry.Replica, _ time.Duration) {
+			if l, alive := replica.Leases().Get(r.NS, r.ID); alive && r.Seq > l.Seq {
+				early.Beats = []registry.BeatResult{{TTL: l.TTL, RemainingMS: l.TTL}}
+				early.Revision = replica.Revision()
+			}
+		})
+		if early.Beats != nil && `+condition+` {
+			`+statement+`
+			done(early)
+			return
+		}`)
 }
