@@ -125,7 +125,9 @@ func (u *unit) respond(results []registry.Result, commit Commit, err error) {
 	case u.reply != nil:
 		u.reply(results, commit, err)
 	case u.done != nil:
-		u.results, u.commit, u.err = results, commit, err
+		u.results = results
+		u.commit = commit
+		u.err = err
 		close(u.done)
 	default:
 		u.respondToRenewals(results, commit, err)
