@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // guardedServer is a server that takes tokens, with its client, node and audit log.
@@ -45,13 +46,13 @@ func testGuarded(t *testing.T, c api.Config, test func(*testing.T, *guardedServe
 }
 
 // planToken returns a credential, and the command that makes it a token.
-func planToken(t registry.Token) (wire.Credential, *registry.CreateToken) {
+func planToken(t policy.Token) (wire.Credential, *registry.CreateToken) {
 	c := wire.NewCredential(wire.Pin{})
 	t.ID, t.Hash = c.ID, c.Hash()
 	return c, &registry.CreateToken{Token: t}
 }
 
-func (g *guardedServer) addToken(t registry.Token) wire.Credential {
+func (g *guardedServer) addToken(t policy.Token) wire.Credential {
 	g.t.Helper()
 	c, create := planToken(t)
 	if code := g.node.do(create).Code; code != core.OK {
@@ -61,7 +62,7 @@ func (g *guardedServer) addToken(t registry.Token) wire.Credential {
 }
 
 func (g *guardedServer) addRole(role string, ids ...string) wire.Credential {
-	return g.addToken(registry.Token{Role: role, IDs: ids})
+	return g.addToken(policy.Token{Role: role, IDs: ids})
 }
 
 // addLease registers an id and returns its epoch.

@@ -10,7 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/protocol/apipath"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func TestAliasIsTheSameRoute(t *testing.T) {
@@ -22,7 +22,7 @@ func TestAliasIsTheSameRoute(t *testing.T) {
 		}
 
 		testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-			stranger := g.addToken(registry.Token{Role: wire.RoleAdmin, Namespaces: []string{"other"}})
+			stranger := g.addToken(policy.Token{Role: wire.RoleAdmin, Namespaces: []string{"other"}})
 			callers := map[int]option{200: showing(g.addRole(wire.RoleReader)), 401: header("Accept", wire.TypeJSON), 403: showing(stranger)}
 			for status, caller := range callers {
 				got := g.getAlias(alias+query, caller).is(status)

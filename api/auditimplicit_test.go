@@ -6,21 +6,21 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/protocol/apipath"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func TestRefusalThatMovesACommandIsNotAudited(t *testing.T) {
 	shop := []string{"shop"}
 	for name, c := range map[string]struct {
-		token           registry.Token
+		token           policy.Token
 		query, implicit string
 		records         int
 	}{
-		"the command moves":  {registry.Token{Role: wire.RoleAdmin, Namespaces: shop}, "", "true", 0},
-		"no header":          {registry.Token{Role: wire.RoleAdmin, Namespaces: shop}, "", "", 1},
-		"another team":       {registry.Token{Role: wire.RoleAdmin, Namespaces: shop}, "?ns=bank", "true", 1},
-		"several namespaces": {registry.Token{Role: wire.RoleAdmin, Namespaces: []string{"bank", "shop"}}, "", "true", 1},
-		"the wrong role":     {registry.Token{Role: wire.RoleReader, Namespaces: shop}, "", "true", 1},
+		"the command moves":  {policy.Token{Role: wire.RoleAdmin, Namespaces: shop}, "", "true", 0},
+		"no header":          {policy.Token{Role: wire.RoleAdmin, Namespaces: shop}, "", "", 1},
+		"another team":       {policy.Token{Role: wire.RoleAdmin, Namespaces: shop}, "?ns=bank", "true", 1},
+		"several namespaces": {policy.Token{Role: wire.RoleAdmin, Namespaces: []string{"bank", "shop"}}, "", "true", 1},
+		"the wrong role":     {policy.Token{Role: wire.RoleReader, Namespaces: shop}, "", "true", 1},
 	} {
 		testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
 			token := g.addToken(c.token)

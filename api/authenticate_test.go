@@ -13,9 +13,11 @@ import (
 	"time"
 
 	"github.com/gorilla/websocket"
+
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func TestOnlyTheWholeTokenAdmits(t *testing.T) {
@@ -108,7 +110,7 @@ func TestNewTokenStoresNoTextOfAnother(t *testing.T) {
 
 func TestLaggingNodeNeverCallsARightTokenUnknown(t *testing.T) {
 	testGuarded(t, api.Config{Rates: api.Rates{Refusals: 1}}, func(t *testing.T, g *guardedServer) {
-		token, create := planToken(registry.Token{Role: wire.RoleReader})
+		token, create := planToken(policy.Token{Role: wire.RoleReader})
 		g.node.lagBehind(create)
 		g.node.failAwait(api.ErrNoLeader)
 		healthy := g.node.Status()
@@ -233,7 +235,7 @@ func TestManyWrongTokensCostLittleAndHideNothing(t *testing.T) {
 func TestEverythingOpenEndsWithItsToken(t *testing.T) {
 	for reason, life := range map[string]time.Duration{wire.ReasonExpiredToken: 3 * time.Second, wire.ReasonRevokedToken: time.Hour} {
 		testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-			token := g.addToken(registry.Token{Role: wire.RoleGateway, ExpiresAt: time.Now().Add(life).UnixMilli()})
+			token := g.addToken(policy.Token{Role: wire.RoleGateway, ExpiresAt: time.Now().Add(life).UnixMilli()})
 			stream, otherStream := g.watch("", showing(token)), g.watch("", showing(g.first))
 			revision := stream.snapshot().Revision
 			otherStream.snapshot()

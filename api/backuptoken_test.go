@@ -6,7 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func TestBackupTokenIsAReaderThatMayBackUp(t *testing.T) {
@@ -30,7 +30,7 @@ func TestBackupTokenHasNoOtherRoleAndNoBindings(t *testing.T) {
 	s := newTokenServer(t)
 	for _, body := range []string{
 		`{"role":"operator","backup":true}`, `{"role":"reader","backup":true,"namespaces":["shop"]}`,
-		`{"role":"reader","backup":true,"ids":["*"]}`, `{"role":"` + registry.BackupRole + `"}`,
+		`{"role":"reader","backup":true,"ids":["*"]}`, `{"role":"` + policy.BackupRole + `"}`,
 	} {
 		s.do("POST", wire.PathTokens, body, s.first).refuses(wire.CodeInvalidRequest)
 	}

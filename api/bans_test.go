@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func issuedNow() object { return object{"join": []string{"*"}, "iat": time.Now().Unix()} }
@@ -27,7 +28,7 @@ func sleepPastSweep(d time.Duration) {
 }
 
 func (s *ticketServer) asBackend() option {
-	return showing(s.addToken(registry.Token{Role: wire.RoleGateway, Namespaces: []string{"chat"}}))
+	return showing(s.addToken(policy.Token{Role: wire.RoleGateway, Namespaces: []string{"chat"}}))
 }
 
 func (s *ticketServer) ban(b wire.Ban) wire.Ban {
@@ -159,7 +160,7 @@ func TestBansAreListedAndChecked(t *testing.T) {
 func TestJoinThatABanOvertakesIsUndone(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
 		ann := s.arrive("ann", issuedNow())
-		ban := registry.Ban{Key: registry.BanKey{NS: "chat", Owner: "ann", Room: "doc:1"}, Until: int64(fromNow(time.Hour))}
+		ban := policy.Ban{BanKey: policy.BanKey{NS: "chat", Owner: "ann", Room: "doc:1"}, Until: int64(fromNow(time.Hour))}
 		s.node.overtaking = &registry.PutBan{Ban: ban}
 		ann.join("doc:1").ok(t)
 		s.wantLeases("ann", "d")

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 const foreignAddress = "cfo@shop.example"
@@ -33,7 +34,7 @@ func testTroubledCluster(t *testing.T, test func(*testing.T, *troubledCluster)) 
 		g.node.members.Nodes = []wire.Node{
 			{ID: "n1", Role: "leader", Gossip: "alive"}, {ID: "n2", Role: "voter", Gossip: "alive"}, {ID: "n3", Role: "voter", Gossip: "dead"},
 		}
-		c := &troubledCluster{g, showing(g.first), showing(g.addToken(registry.Token{Role: wire.RoleAdmin, Namespaces: []string{wire.DefaultNS}}))}
+		c := &troubledCluster{g, showing(g.first), showing(g.addToken(policy.Token{Role: wire.RoleAdmin, Namespaces: []string{wire.DefaultNS}}))}
 
 		g.node.kill(wire.DefaultNS, "n3", "")
 		g.node.kill(wire.DefaultNS, "mail", "")
@@ -187,7 +188,7 @@ func TestNoRouteShowsABoundTokenTheErrorOfAReceiver(t *testing.T) {
 		for name, who := range map[string]option{
 			"namespace": c.team,
 			"id":        showing(c.addRole(wire.RoleOperator, "web-*")),
-			"service":   showing(c.addToken(registry.Token{Role: wire.RoleReader, Services: []string{"web"}})),
+			"service":   showing(c.addToken(policy.Token{Role: wire.RoleReader, Services: []string{"web"}})),
 		} {
 			for _, target := range targets {
 				if body := string(c.do("GET", target, "", who).body); strings.Contains(body, foreignAddress) {

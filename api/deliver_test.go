@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 const (
@@ -85,7 +86,7 @@ func TestSessionSendsToOwnersAndServices(t *testing.T) {
 		l.request("send", object{"to": "a", "owner": "ann", "body": 1}).refused(t, wire.CodeInvalidRequest, "to")
 		l.request("send", object{"owner": "ann", "service": "lobby", "body": 1}).refused(t, wire.CodeInvalidRequest, "service")
 		l.request("send", object{"owner": "ann*", "body": 1}).refused(t, wire.CodeInvalidRequest, "owner")
-		if got := l.request("send", object{"owner": registry.OwnerMailbox("ann"), "body": 1}).ok(t); got.number(t, "recipients") != 0 {
+		if got := l.request("send", object{"owner": mail.OwnerMailbox("ann"), "body": 1}).ok(t); got.number(t, "recipients") != 0 {
 			t.Errorf("an owner with the name of ann's mailbox: got %v, want no recipients", got)
 		}
 	}
@@ -100,13 +101,13 @@ func TestRefusedDeliveries(t *testing.T) {
 			t.Errorf("%s: %s, want %q", path, r.body, detail)
 		}
 	}
-	limit := func(l registry.MailLimits) {
+	limit := func(l mail.Limits) {
 		n.do(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{Mail: l}})
 	}
 	refuses("/v1/services/a%0Ab/messages", wire.CodeInvalidRequest, "want")
 	refuses("/v1/mailboxes/%2Fowner%2Fann/messages", wire.CodeInvalidRequest, "want")
 
-	limit(registry.MailLimits{Messages: 2})
+	limit(mail.Limits{Messages: 2})
 	c.do("POST", mailToAnn, `{"from":"bob","body":1}`).is(201)
 	refuses(mailToAnn, wire.CodeMailboxFull, "their share")
 	c.do("POST", mailToAnn, `{"from":"cy","body":1}`).is(201)
@@ -119,7 +120,7 @@ func TestRefusedDeliveries(t *testing.T) {
 	if got := into[wire.Delivered](c.do("POST", mailToLobby, `{"body":1}`).is(201)); got.Recipients != wire.MaxRecipients-1 || got.Skipped != 1 {
 		t.Errorf("delivered %+v", got)
 	}
-	limit(registry.MailLimits{TotalBytes: 1000})
+	limit(mail.Limits{TotalBytes: 1000})
 	refuses(mailToLobby, wire.CodeMailboxFull, "for each member")
 	n.grantDevice("one-more", "", "lobby")
 	refuses(mailToLobby, wire.CodeInvalidRequest, "more than 1000 people")

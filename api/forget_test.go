@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 func TestOperatorForgetsAnOfflineOwner(t *testing.T) {
@@ -29,7 +30,7 @@ func TestOperatorForgetsAnOfflineOwner(t *testing.T) {
 		s.node.do(&registry.Leave{NS: "chat", ID: "valve", Epoch: device.Epoch})
 
 		s.do("DELETE", path, "", bearing(s.sign("valve", object{}))).is(403)
-		forget("/v1/owners/"+url.PathEscape(registry.OwnerMailbox("valve"))+"?ns=chat", false, 0)
+		forget("/v1/owners/"+url.PathEscape(mail.OwnerMailbox("valve"))+"?ns=chat", false, 0)
 		forget("/v1/owners/valve", false, 0)
 		forget(path, true, 2)
 		forget(path, false, 0)

@@ -27,6 +27,7 @@ import (
 	"github.com/rollcall/rollcall/internal/telemetry"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -68,8 +69,8 @@ func (w *world) addGone(i int) {
 	var epoch uint64
 	if i%2 == 0 {
 		epoch = w.grant("default", id, lease.Spec{Service: fmt.Sprint("room", i), Owner: fmt.Sprint("person", i)})
-		w.do(&registry.Send{NS: "default", ID: id, Message: registry.MessageID{1}, TTL: 3_600_000, Body: registry.Body{Data: []byte("1")}})
-		w.do(&registry.Ack{NS: "default", ID: id, Messages: []registry.MessageID{{1}}})
+		w.do(&registry.Send{NS: "default", ID: id, Message: mail.MessageID{1}, TTL: 3_600_000, Body: mail.Body{Data: []byte("1")}})
+		w.do(&registry.Ack{NS: "default", ID: id, Messages: []mail.MessageID{{1}}})
 	} else {
 		epoch = w.do(&registry.Contend{Grant: registry.Grant{NS: "default", ID: id, TTL: 3_600_000}, Limit: 1}).Lease.Epoch
 	}

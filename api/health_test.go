@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func (n *node) grantInstance(ns, service, id string) {
@@ -82,7 +83,7 @@ func TestNamespacesAreThoseOfTheToken(t *testing.T) {
 			}
 			return fmt.Sprint(names, got.Total)
 		}
-		bound := g.addToken(registry.Token{Role: wire.RoleReader, Namespaces: []string{"b"}})
+		bound := g.addToken(policy.Token{Role: wire.RoleReader, Namespaces: []string{"b"}})
 		if all, own := list(), list(showing(bound)); all != "c a b 3" || own != "b 1" {
 			t.Errorf("all: %q; with a bound token: %q", all, own)
 		}

@@ -276,7 +276,7 @@ func (n *node) Record(kind record.Kind, key []byte) ([]byte, bool, error) {
 		}
 		return nil, false, nil
 	}
-	record, ok := n.Replica.Record(kind, key)
+	record, ok := n.Replica.Mail().Unflushed(kind, key)
 	return record, ok, nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // evaluate commits the incidents, as a new leader would.
@@ -90,9 +91,9 @@ func TestDismissalHasTheTokenAsItsAuthor(t *testing.T) {
 	testIncidents(t, func(t *testing.T, g *guardedServer) {
 		g.node.kill("shop", "web-1", "web")
 		g.node.evaluate()
-		ann := showing(g.addToken(registry.Token{Name: "ann", Role: wire.RoleOperator, Namespaces: []string{"shop"}}))
-		lab := showing(g.addToken(registry.Token{Role: wire.RoleOperator, Namespaces: []string{"lab"}}))
-		web := showing(g.addToken(registry.Token{Role: wire.RoleOperator, Services: []string{"web"}}))
+		ann := showing(g.addToken(policy.Token{Name: "ann", Role: wire.RoleOperator, Namespaces: []string{"shop"}}))
+		lab := showing(g.addToken(policy.Token{Role: wire.RoleOperator, Namespaces: []string{"lab"}}))
+		web := showing(g.addToken(policy.Token{Role: wire.RoleOperator, Services: []string{"web"}}))
 		g.do("GET", "/v1/incidents/1?ns=lab", "", lab).refuses(wire.CodeNotFound)
 		g.do("POST", "/v1/incidents/1/dismiss?ns=lab", "", lab).refuses(wire.CodeNotFound)
 		g.do("POST", "/v1/incidents/1/dismiss?ns=shop", "", web).refuses(wire.CodeForbidden)

@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/trace"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // ConsulAPI performs the writes of agents. A *consul.Server is one. r is the request of the agent,
@@ -166,9 +167,9 @@ func (s *Server) ResponseBudgets(r *http.Request, tokenID string) (budget.Set, b
 }
 
 func (s *Server) tenantOf(tokenID string) tenancy.Tenant {
-	var token registry.Token
+	var token policy.Token
 	if tokenID != "" {
-		s.service.Node.View(func(r *registry.Replica, _ time.Duration) { token, _ = r.Token(tokenID) })
+		s.service.Node.View(func(r *registry.Replica, _ time.Duration) { token, _ = r.Policy().Token(tokenID) })
 	}
 	return tenancy.Of(tokenID, token.Namespaces)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/job"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func (c *client) job(id string) wire.Job {
@@ -185,7 +185,7 @@ func TestOnlyTheServiceOfAJobMayUseItsID(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
 				bound := func(service string) option {
-					return showing(g.addToken(registry.Token{Role: wire.RoleService, IDs: []string{"*"}, Services: []string{service}}))
+					return showing(g.addToken(policy.Token{Role: wire.RoleService, IDs: []string{"*"}, Services: []string{service}}))
 				}
 				web, admin := bound("web"), showing(g.first)
 				for _, r := range requests {

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func joinOf(id string, rooms ...string) object {
@@ -113,7 +114,7 @@ func TestJoinAgainChangesNothing(t *testing.T) {
 func TestBanThatOvertakesAJoinEndsOnlyItsRoom(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
 		ann := s.connect("ann", joining("*"))
-		ban := registry.Ban{Key: registry.BanKey{NS: "chat", Owner: "ann", Room: "a"}, Until: int64(fromNow(time.Hour))}
+		ban := policy.Ban{BanKey: policy.BanKey{NS: "chat", Owner: "ann", Room: "a"}, Until: int64(fromNow(time.Hour))}
 		s.node.overtaking = &registry.PutBan{Ban: ban}
 		ann.request("join", joinOf(ann.prefix+"d", "a", "b")).ok(t)
 		s.wantLeases("ann", "d d.b")

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lock"
 )
 
 // newLockServer returns a server without sockets, whose cluster knows locks.
@@ -127,7 +128,7 @@ func TestTurnIsNotToldFromAStaleReplica(t *testing.T) {
 func TestLocksAreListedInPages(t *testing.T) {
 	_, c := newLockServer(t)
 	for _, id := range []string{"b:1", "a:b:1", "b:2", "b:3", "c:1"} {
-		c.register(id, fmt.Sprintf(`{"lock":%q,"lock_limit":2}`, registry.LockName(id)))
+		c.register(id, fmt.Sprintf(`{"lock":%q,"lock_limit":2}`, lock.Name(id)))
 	}
 	c.do("PUT", "/v1/leases/a:1?ns=other", `{"lock":"a"}`).is(201)
 	page := into[wire.LocksPage](c.do("GET", "/v1/locks?limit=2", "").is(200))

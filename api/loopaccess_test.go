@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // TestLoopChecksEachRequest: a proxy sends the requests of many clients over one connection,
@@ -45,7 +46,7 @@ func TestLoopChecksEachRequest(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				config := api.Config{Access: api.AccessConfig{Mode: api.AccessRequired}, Rates: api.Rates{Renewals: c.renewals}}
 				p := serveHTTPS(t, listenOnPipes(), config, false)
-				p.node.do(&registry.CreateToken{Token: registry.Token{
+				p.node.do(&registry.CreateToken{Token: policy.Token{
 					ID: token.ID, Hash: token.Hash(), Role: wire.RoleService, Namespaces: []string{wire.DefaultNS}, IDs: []string{"a"},
 					ExpiresAt: time.Now().Add(time.Minute).UnixMilli(),
 				}})

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // messageOf is a message as clients send it, with other headers in place of some.
@@ -84,7 +85,7 @@ func TestLoopGuardsMessages(t *testing.T) {
 			logs = append(logs, new(auditBuffer))
 			c.Logger = slog.New(slog.NewTextHandler(logs[len(logs)-1], &slog.HandlerOptions{Level: slog.LevelDebug}))
 			c.Access, c.Rates = api.AccessConfig{Mode: api.AccessRequired, Audit: c.Logger}, api.Rates{Requests: 1.5} // three at once
-			c.Node.(*node).do(&registry.CreateToken{Token: registry.Token{
+			c.Node.(*node).do(&registry.CreateToken{Token: policy.Token{
 				ID: token.ID, Hash: token.Hash(), Role: wire.RoleService, Namespaces: []string{wire.DefaultNS}, IDs: []string{"a0"},
 			}})
 		})

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 const (
@@ -404,7 +405,7 @@ func TestBadMail(t *testing.T) {
 
 func TestRefusedMail(t *testing.T) {
 	n, c := newServer(t)
-	n.apply(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{Mail: registry.MailLimits{Messages: 1}}})
+	n.apply(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{Mail: mail.Limits{Messages: 1}}})
 	large := strings.Repeat("x", wire.MaxMessage)
 	if p := c.do("POST", boxOfA+"/messages", `{"body":"`+large+`"}`).refuses(wire.CodeTooLarge); p.LimitBytes != wire.MaxMessage {
 		t.Errorf("problem %+v", p)

@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 const nackFirst = `{"ids":["` + firstUUID + `"],"reason":"jammed"}`
@@ -66,7 +67,7 @@ func TestALaggingNodeDoesNotRepeatAFailedMessageAfterItsSuccessor(t *testing.T) 
 	n.pass(time.Second)
 
 	n.Mu.Lock()
-	n.unapplied = []registry.Command{&registry.Redeliver{NS: "default", ID: "a", Deliveries: []registry.Delivery{{Offset: 1, Attempts: 1}}}}
+	n.unapplied = []registry.Command{&registry.Redeliver{NS: "default", ID: "a", Deliveries: []mail.Delivery{{Offset: 1, Attempts: 1}}}}
 	n.unapplied = append(n.unapplied, &registry.Ack{NS: "default", ID: "a", UpTo: 2})
 	n.Mu.Unlock()
 

@@ -11,6 +11,8 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func (s *ticketServer) mailUsage(query string, who wire.Credential) wire.MailUsage {
@@ -45,7 +47,7 @@ func TestOwnerMailIsLimitedOnEveryTransport(t *testing.T) {
 
 func TestRefusedSendNamesTheQuota(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
-		s.node.do(&registry.SetQuotas{Quotas: registry.Quotas{MailBytes: 200}})
+		s.node.do(&registry.SetQuotas{Quotas: policy.Quotas{MailBytes: 200}})
 		s.node.do(&registry.LimitNamespaces{Max: 1})
 		s.node.do(&registry.Grant{NS: "shop", ID: "worker", TTL: 120_000, Spec: lease.Spec{Service: "lobby"}})
 		s.do("POST", "/v1/mailboxes/worker/messages?ns=shop", `{"body":1}`, showing(s.first)).is(201)
@@ -65,10 +67,10 @@ func TestRefusedSendNamesTheQuota(t *testing.T) {
 
 func TestOperatorSeesAndDeletesMail(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
-		const each = 1 + registry.ChargeOverhead
+		const each = 1 + mail.ChargeOverhead
 		admin, eve := showing(s.first), bearing(s.sign("eve", object{"send": []string{"*"}}))
 		// Mail that was stored below rules level 4 has no sender.
-		s.node.do(&registry.Deliver{NS: "chat", Owner: "never", Message: registry.MessageID{1}, TTL: 60_000, Body: registry.Body{Data: []byte("1")}})
+		s.node.do(&registry.Deliver{NS: "chat", Owner: "never", Message: mail.MessageID{1}, TTL: 60_000, Body: mail.Body{Data: []byte("1")}})
 		s.node.do(&registry.Grant{NS: "chat", ID: "phone", TTL: 120_000, Spec: lease.Spec{Owner: "bob"}})
 		for range 2 {
 			s.do("POST", "/v1/owners/bob/messages", `{"body":1}`, eve).is(201)
@@ -87,7 +89,7 @@ func TestOperatorSeesAndDeletesMail(t *testing.T) {
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("usage %+v, want %+v", got, want)
 		}
-		shop := s.addToken(registry.Token{Role: wire.RoleOperator, Namespaces: []string{"shop"}})
+		shop := s.addToken(policy.Token{Role: wire.RoleOperator, Namespaces: []string{"shop"}})
 		want = wire.MailUsage{Senders: want.Senders[1:2], Recipients: want.Recipients[1:2]}
 		for _, got := range []wire.MailUsage{s.mailUsage("", shop), s.mailUsage("?ns=shop&limit=1", s.first)} {
 			if !reflect.DeepEqual(got, want) {
@@ -118,7 +120,7 @@ func TestOperatorSeesAndDeletesMail(t *testing.T) {
 
 func TestRefusedLeaseNamesTheQuota(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
-		s.node.do(&registry.SetQuotas{Quotas: registry.Quotas{Leases: 1}})
+		s.node.do(&registry.SetQuotas{Quotas: policy.Quotas{Leases: 1}})
 		s.node.do(&registry.LimitNamespaces{Max: 1})
 		s.node.do(&registry.Grant{NS: "shop", ID: "worker", TTL: 120_000})
 		for ns, want := range map[string]string{"shop": "--namespace-leases", "new": "--max-namespaces"} {

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func TestPatternsBindWhatATokenWrites(t *testing.T) {
@@ -82,7 +83,7 @@ func TestBoundTokenSeesNoOtherNamespace(t *testing.T) {
 		holds := []wire.Held{{NS: "a", Held: 1, Reason: "silent"}, {NS: "b", Held: 2, Reason: "silent"}}
 		g.node.members.Protection = wire.Protection{Active: true, Holds: holds}
 		for ns, want := range map[string][]wire.Held{"b": holds[1:], "c": nil} {
-			token := g.addToken(registry.Token{Role: wire.RoleAdmin, Namespaces: []string{ns}})
+			token := g.addToken(policy.Token{Role: wire.RoleAdmin, Namespaces: []string{ns}})
 			got := into[wire.Cluster](g.do("GET", wire.PathCluster, "", showing(token)).is(200)).Protection
 			if got.Active != (want != nil) || !slices.Equal(got.Holds, want) {
 				t.Errorf("namespace %s sees %+v", ns, got)
@@ -203,7 +204,7 @@ func TestRequestsOfATokenCannotStarveItsRenewals(t *testing.T) {
 func TestNamespaceAtItsQuotaGets429(t *testing.T) {
 	testGuarded(t, api.Config{Limits: api.Limits{NamespaceWatches: 2}}, func(t *testing.T, g *guardedServer) {
 		token := showing(g.first)
-		g.node.do(&registry.SetQuotas{Quotas: registry.Quotas{Leases: 1}})
+		g.node.do(&registry.SetQuotas{Quotas: policy.Quotas{Leases: 1}})
 		g.addLease("a")
 		g.do("PUT", "/v1/leases/b", "", token).refuses(wire.CodeQuotaExceeded)
 

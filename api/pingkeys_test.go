@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func (c *client) addPingKey(body string, options ...option) wire.PingKey {
@@ -112,14 +113,14 @@ func TestPingKeyReachesOnlyItsJobsOnAnOpenCluster(t *testing.T) {
 
 func TestPingKeysAndTokensAreKeptApart(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-		token := g.addToken(registry.Token{Role: wire.RoleAdmin, Namespaces: []string{"default"}})
+		token := g.addToken(policy.Token{Role: wire.RoleAdmin, Namespaces: []string{"default"}})
 		key, admin := g.addPingKey(`{"jobs":["job"]}`, showing(token)), showing(g.first)
 		g.ping("", header("Authorization", "Bearer "+key.Key)).refusesCaller(wire.ReasonUnknownToken)
 		g.do("GET", "/ping/"+token.Text()+"/job", "").refusesCaller(wire.ReasonNoToken)
 		g.do("GET", "/ping/rcp_"+strings.TrimPrefix(token.Text(), wire.TokenPrefix)+"/job?create=1", "", admin).refuses(wire.CodeNotFound)
 		g.do("DELETE", "/v1/tokens/"+key.ID, "", admin).refuses(wire.CodeNotFound)
 		g.do("DELETE", "/v1/ping-keys/"+token.ID, "", admin).refuses(wire.CodeNotFound)
-		g.do("POST", wire.PathTokens, `{"role":"`+registry.PingRole+`"}`, admin).invalid("role")
+		g.do("POST", wire.PathTokens, `{"role":"`+policy.PingRole+`"}`, admin).invalid("role")
 		if list := string(g.do("GET", wire.PathTokens, "", admin).is(200).body); strings.Contains(list, key.ID) {
 			t.Errorf("the tokens include the key: %s", list)
 		}
@@ -170,7 +171,7 @@ func TestPingKeysAreLimited(t *testing.T) {
 		const body = `{"jobs":["job"]}`
 		fill := func(ns string, n int) {
 			for range n {
-				g.addToken(registry.Token{Role: registry.PingRole, Namespaces: []string{ns}})
+				g.addToken(policy.Token{Role: policy.PingRole, Namespaces: []string{ns}})
 			}
 		}
 		fill("default", 999)

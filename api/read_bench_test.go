@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // BenchmarkAliveShared is a page that was encoded before and still holds, from its
@@ -65,8 +66,8 @@ func BenchmarkReadMail(b *testing.B) {
 	node, body := backendtest.New(0), fmt.Appendf(nil, `{"text":"%0190d"}`, 1)
 	for i := range 1000 {
 		node.Apply(&registry.Send{
-			NS: "default", ID: "box", Message: registry.MessageID{byte(i >> 8), byte(i)}, TTL: 3_600_000,
-			Body: registry.Body{From: "billing", Data: body},
+			NS: "default", ID: "box", Message: mail.MessageID{byte(i >> 8), byte(i)}, TTL: 3_600_000,
+			Body: mail.Body{From: "billing", Data: body},
 		})
 	}
 	for _, limit := range []int{1, 100} {

@@ -13,9 +13,11 @@ import (
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
+
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 func TestBadRegistrations(t *testing.T) {
@@ -216,7 +218,7 @@ func TestBadPatches(t *testing.T) {
 // TestRequestsWithoutABody take an empty object, too, and nothing else.
 func TestRequestsWithoutABody(t *testing.T) {
 	n, c := newServer(t)
-	n.apply(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{Mail: registry.MailLimits{MaxAttempts: 1}}})
+	n.apply(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{Mail: mail.Limits{MaxAttempts: 1}}})
 	c.mail("a", `{"id":"`+firstUUID+`","body":1}`)
 	for _, test := range []struct {
 		path   string

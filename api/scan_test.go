@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 var tokensOptional = api.Config{Access: api.AccessConfig{Mode: api.AccessOptional}}
@@ -19,9 +20,9 @@ func (n *node) grantFor(ns, id string, ttlMS uint32) uint64 {
 	return n.do(&registry.Grant{NS: ns, ID: id, TTL: ttlMS}).Lease.Epoch
 }
 
-func (n *node) sendTo(ns, id string) (message registry.MessageID) {
+func (n *node) sendTo(ns, id string) (message mail.MessageID) {
 	rand.Read(message[:])
-	n.do(&registry.Send{NS: ns, ID: id, Message: message, TTL: 3_600_000, Body: registry.Body{Data: []byte("1")}})
+	n.do(&registry.Send{NS: ns, ID: id, Message: message, TTL: 3_600_000, Body: mail.Body{Data: []byte("1")}})
 	return message
 }
 
@@ -124,9 +125,9 @@ func TestMailboxesHaveOnlyTheIDsOfTheToken(t *testing.T) {
 	testGuarded(t, tokensOptional, func(t *testing.T, g *guardedServer) {
 		n := g.node
 		n.sendTo("other", "web-9")
-		n.do(&registry.Ack{NS: "default", ID: "read", Messages: []registry.MessageID{n.sendTo("default", "read")}})
+		n.do(&registry.Ack{NS: "default", ID: "read", Messages: []mail.MessageID{n.sendTo("default", "read")}})
 		poison := n.sendTo("default", "db-1")
-		n.do(&registry.Nack{NS: "default", ID: "db-1", Messages: []registry.MessageID{poison}, GiveUp: true})
+		n.do(&registry.Nack{NS: "default", ID: "db-1", Messages: []mail.MessageID{poison}, GiveUp: true})
 		for _, id := range []string{"web-2", "web", "web-10", "web-1", "web-2"} {
 			n.sendTo("default", id)
 			n.pass(time.Second)

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // wantMatches compares kind:name of each match. An exact one ends in !, and one from another
@@ -137,8 +138,8 @@ func TestSearchShowsOnlyWhatTheTokenCovers(t *testing.T) {
 		g.node.do(&registry.Grant{NS: "secret", ID: "x-dead", TTL: 60_000, Spec: lease.Spec{Service: "x-service"}})
 		g.node.do(&registry.Evict{NS: "secret", ID: "x-dead"})
 		both := []string{"b", "default"}
-		reader := showing(g.addToken(registry.Token{Role: wire.RoleReader, Namespaces: both}))
-		operator := showing(g.addToken(registry.Token{Role: wire.RoleOperator, Namespaces: both, IDs: []string{"x-1*"}}))
+		reader := showing(g.addToken(policy.Token{Role: wire.RoleReader, Namespaces: both}))
+		operator := showing(g.addToken(policy.Token{Role: wire.RoleOperator, Namespaces: both, IDs: []string{"x-1*"}}))
 		g.wantMatches("ns=default&q=x&everywhere=true", "id:x-id b/id:x-id of 2", reader)
 		g.wantMatches("ns=default&q=x&everywhere=true", "id:x-id mailbox:x-1 b/id:x-id b/mailbox:x-1 of 4", operator)
 		g.wantMatches("q=x", "id:x-id mailbox:x-1 mailbox:x-2 of 3", showing(g.first))

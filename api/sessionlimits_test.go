@@ -12,9 +12,11 @@ import (
 	"time"
 
 	"github.com/gorilla/websocket"
+
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // withVirtualTime calls f with a server and one session of it, in a synctest bubble.
@@ -137,8 +139,8 @@ func TestSessionDisconnectsClientThatNeverReads(t *testing.T) {
 		l.register("a")
 		for range 1000 {
 			n.do(&registry.Send{
-				NS: "default", ID: "a", Message: registry.MessageID{byte(n.Revision()), byte(n.Revision() >> 8)}, TTL: 1e9,
-				Body: registry.Body{Binary: true, Data: make([]byte, 10<<10)},
+				NS: "default", ID: "a", Message: mail.MessageID{byte(n.Revision()), byte(n.Revision() >> 8)}, TTL: 1e9,
+				Body: mail.Body{Binary: true, Data: make([]byte, 10<<10)},
 			})
 		}
 		synctest.Wait()
@@ -158,7 +160,7 @@ func TestSessionDisconnectsClientThatNeverReads(t *testing.T) {
 			}
 		}
 		n.View(func(r *registry.Replica, _ time.Duration) {
-			if got := r.Mailbox("default", "a", 0).Pending; got != 1000 {
+			if got := r.Mail().Mailbox("default", "a", 0).Pending; got != 1000 {
 				t.Errorf("%d messages are pending, want 1000", got)
 			}
 		})
@@ -193,7 +195,7 @@ func TestDrainingIsBounded(t *testing.T) {
 func TestCloseIsBoundedWhenClientDoesNotRead(t *testing.T) {
 	withVirtualTime(t, func(t *testing.T, n *node, s *api.Server, l *testSession) {
 		l.register("a")
-		n.do(&registry.Send{NS: "default", ID: "a", TTL: 1e9, Body: registry.Body{Data: []byte("1")}})
+		n.do(&registry.Send{NS: "default", ID: "a", TTL: 1e9, Body: mail.Body{Data: []byte("1")}})
 		synctest.Wait()
 		start := time.Now()
 		if err := s.Close(t.Context()); err != nil {
@@ -218,7 +220,7 @@ func TestMailIsNotDelayedByEvents(t *testing.T) {
 			l.send(object{"op": "watch", "rid": fmt.Sprint("w", i), "after": 1})
 			l.awaitAnswer(fmt.Sprint("w", i)).ok(t)
 		}
-		n.do(&registry.Send{NS: wire.DefaultNS, ID: "a", TTL: 3_600_000, Body: registry.Body{Data: []byte(`1`)}})
+		n.do(&registry.Send{NS: wire.DefaultNS, ID: "a", TTL: 3_600_000, Body: mail.Body{Data: []byte(`1`)}})
 		before := 0
 		for l.nextFrame()["op"] != wire.OpMessage {
 			before++

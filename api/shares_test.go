@@ -15,10 +15,12 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func (g *guardedServer) addTenant(namespaces ...string) wire.Credential {
-	return g.addToken(registry.Token{Role: wire.RoleGateway, Namespaces: namespaces})
+	return g.addToken(policy.Token{Role: wire.RoleGateway, Namespaces: namespaces})
 }
 
 // holdRequest sends the head of a request on a connection of its own, and half of its body.
@@ -185,9 +187,9 @@ func TestRedeliveriesFillOnlyTheirTenantsShare(t *testing.T) {
 		_, g.client = servePipes(t, api.Config{
 			Node: countingNode{stalledNode{g.node}, waiting}, Limits: api.Limits{TenantShare: 1}, Access: api.AccessConfig{Mode: api.AccessRequired},
 		})
-		id := registry.MessageID{1}
-		g.node.do(&registry.Send{NS: wire.DefaultNS, ID: "a", Message: id, TTL: 60_000, Body: registry.Body{Data: []byte("1")}})
-		g.node.do(&registry.Nack{NS: wire.DefaultNS, ID: "a", Messages: []registry.MessageID{id}})
+		id := mail.MessageID{1}
+		g.node.do(&registry.Send{NS: wire.DefaultNS, ID: "a", Message: id, TTL: 60_000, Body: mail.Body{Data: []byte("1")}})
+		g.node.do(&registry.Nack{NS: wire.DefaultNS, ID: "a", Messages: []mail.MessageID{id}})
 		g.node.pass(time.Second)
 		token := g.addTenant()
 		for range 100 {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // problemKind has the parts of a problem by which clients recognize it.
@@ -34,17 +34,17 @@ func (want problemKind) check(t *testing.T, p *wire.Problem) {
 
 func TestProblemsHaveSubcodes(t *testing.T) {
 	var (
-		admin   = registry.Token{Role: wire.RoleAdmin}
-		reader  = registry.Token{Role: wire.RoleReader}
-		webID   = registry.Token{Role: wire.RoleAdmin, IDs: []string{"web"}}
-		webOnly = registry.Token{Role: wire.RoleAdmin, Services: []string{"web"}}
-		shop    = registry.Token{Role: wire.RoleAdmin, Namespaces: []string{"shop"}}
-		two     = registry.Token{Role: wire.RoleAdmin, Namespaces: []string{"bank", "shop"}}
+		admin   = policy.Token{Role: wire.RoleAdmin}
+		reader  = policy.Token{Role: wire.RoleReader}
+		webID   = policy.Token{Role: wire.RoleAdmin, IDs: []string{"web"}}
+		webOnly = policy.Token{Role: wire.RoleAdmin, Services: []string{"web"}}
+		shop    = policy.Token{Role: wire.RoleAdmin, Namespaces: []string{"shop"}}
+		two     = policy.Token{Role: wire.RoleAdmin, Namespaces: []string{"bank", "shop"}}
 	)
 	const service = `{"subject":{"kind":"service","name":"web"},"min":1}`
 
 	for name, c := range map[string]struct {
-		token   registry.Token
+		token   policy.Token
 		request string // method, path and body
 		want    problemKind
 	}{
@@ -128,7 +128,7 @@ func TestFullOwnerHasASubcode(t *testing.T) {
 func TestSessionsCarrySubcodes(t *testing.T) {
 	for _, protocol := range []string{wire.SessionJSON, wire.SessionCBOR} {
 		testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-			token := g.addToken(registry.Token{Role: wire.RoleService, Namespaces: []string{"shop"}})
+			token := g.addToken(policy.Token{Role: wire.RoleService, Namespaces: []string{"shop"}})
 			session := g.openSession(protocol)
 			session.showToken(token).ok(t)
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func TestThingsComeInPagesWithTheCallersRights(t *testing.T) {
@@ -42,7 +43,7 @@ func TestThingsComeInPagesWithTheCallersRights(t *testing.T) {
 			}
 		}
 
-		bound := showing(g.addToken(registry.Token{Role: wire.RoleReader, Namespaces: []string{"other"}}))
+		bound := showing(g.addToken(policy.Token{Role: wire.RoleReader, Namespaces: []string{"other"}}))
 		for _, query := range []string{"ns=other&everywhere=true", "everywhere=true"} {
 			if got, _ := list(query, bound); got != "web up; " {
 				t.Errorf("%s: a bound token sees %q", query, got)

@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func newCurveSigner(curve elliptic.Curve) signer {
@@ -42,7 +43,7 @@ func TestTicketKeysRotate(t *testing.T) {
 		s.do("GET", "/v1/access", "", bearing(s.sign("ann", nil))).refusesCaller(wire.ReasonRevokedTicket)
 		s.do("POST", "/v1/ticket-keys?ns=chat", s.keyBody(), admin).invalid("public_key")
 
-		for range registry.MaxActiveTicketKeys - 1 {
+		for range policy.MaxActiveTicketKeys - 1 {
 			s.addKey(newSigner())
 		}
 		s.do("POST", "/v1/ticket-keys?ns=chat", newSigner().keyBody(), admin).invalid("public_key")
@@ -70,7 +71,7 @@ func TestOnlyPublicKeysAreRegistered(t *testing.T) {
 
 func TestBoundAdminManagesOnlyItsKeys(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
-		shop := showing(s.addToken(registry.Token{Role: wire.RoleAdmin, Namespaces: []string{"shop"}}))
+		shop := showing(s.addToken(policy.Token{Role: wire.RoleAdmin, Namespaces: []string{"shop"}}))
 		own := into[wire.TicketKey](s.do("POST", "/v1/ticket-keys?ns=shop", newSigner().keyBody(), shop).is(201))
 		if keys := into[wire.TicketKeys](s.do("GET", "/v1/ticket-keys", "", shop).is(200)).Keys; len(keys) != 1 || keys[0] != own {
 			t.Errorf("listed %+v", keys)
@@ -84,7 +85,7 @@ func TestNewKeyWorksOnALaggingNode(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(_ *testing.T, s *ticketServer) {
 		next := newSigner()
 		der, _ := x509.MarshalPKIXPublicKey(next.key.Public())
-		s.node.lagBehind(&registry.AddTicketKey{Key: registry.TicketKey{ID: "new", NS: "chat", Algorithm: "EdDSA", Public: string(der)}})
+		s.node.lagBehind(&registry.AddTicketKey{Key: policy.TicketKey{ID: "new", NS: "chat", Algorithm: "EdDSA", Public: string(der)}})
 		s.do("GET", "/v1/access", "", bearing(next.sign("ann", nil))).is(200)
 	})
 }

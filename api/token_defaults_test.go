@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func TestNewTokenIsBoundToTheNamespaceOfItsRequest(t *testing.T) {
@@ -65,7 +66,7 @@ func TestServiceTokenEntersOnlyTheServicesThatItNames(t *testing.T) {
 func TestStoredTokenWithoutBindingsKeepsItsRights(t *testing.T) {
 	s := newTokenServer(t)
 	credential := wire.NewCredential(wire.Pin{})
-	stored := registry.Token{ID: credential.ID, Hash: credential.Hash(), Role: wire.RoleService, IDs: []string{"web-*"}}
+	stored := policy.Token{ID: credential.ID, Hash: credential.Hash(), Role: wire.RoleService, IDs: []string{"web-*"}}
 	s.node.do(&registry.CreateToken{Token: stored})
 
 	s.do("PUT", "/v1/leases/web-1?ns=other", `{"service":"any"}`, header("Authorization", "Bearer "+credential.Text())).is(201)

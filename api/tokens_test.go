@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // tokenServer is a server with two secrets that requires tokens.
@@ -54,7 +55,7 @@ func TestATokenIsCreatedListedAndRevoked(t *testing.T) {
 	}
 	s.do("PUT", "/v1/leases/web-1?ns=prod", "", as).is(201)
 
-	s.node.do(&registry.CreateToken{Token: registry.Token{ID: "old", Role: wire.RoleReader, ExpiresAt: 1}})
+	s.node.do(&registry.CreateToken{Token: policy.Token{ID: "old", Role: wire.RoleReader, ExpiresAt: 1}})
 	list := into[wire.Tokens](s.do("GET", "/v1/tokens", "", s.first).is(200)).Tokens
 	if len(list) != 3 || list[0].ID != wire.FirstTokenID || list[0].State != wire.TokenActive || list[2].State != wire.TokenExpired {
 		t.Fatalf("the list is %+v", list)
@@ -103,8 +104,8 @@ func TestInvalidTokensAreNotCreated(t *testing.T) {
 			s.do("POST", "/v1/tokens", "{"+body+"}", s.first).invalid(field)
 		}
 	}
-	for i := range registry.MaxTokens - 1 {
-		s.node.do(&registry.CreateToken{Token: registry.Token{ID: fmt.Sprint(i)}})
+	for i := range policy.MaxTokens - 1 {
+		s.node.do(&registry.CreateToken{Token: policy.Token{ID: fmt.Sprint(i)}})
 	}
 	s.create(`{"role":"service","ids":["*"]}`)
 	s.do("POST", "/v1/tokens", `{"role":"reader"}`, s.first).invalid("tokens")
@@ -119,7 +120,7 @@ func TestTheFirstTokenIsSwitchedOffForAllSecrets(t *testing.T) {
 		t.Errorf("the list is %+v", list)
 	}
 	s.node.View(func(r *registry.Replica, _ time.Duration) {
-		if !r.FirstTokenRevoked([32]byte{2}) {
+		if !r.Policy().FirstTokenRevoked([32]byte{2}) {
 			t.Error("the token of the second secret is valid")
 		}
 	})
@@ -136,7 +137,7 @@ func TestTokensNeedASecret(t *testing.T) {
 
 func TestQuotasOfLeasesAndMailAnswer429(t *testing.T) {
 	n, c := newServer(t)
-	n.do(&registry.SetQuotas{Quotas: registry.Quotas{Leases: 1, MailBytes: 200}})
+	n.do(&registry.SetQuotas{Quotas: policy.Quotas{Leases: 1, MailBytes: 200}})
 	c.do("PUT", "/v1/leases/a", "{}").is(201)
 	c.do("PUT", "/v1/leases/b", "{}").refuses(wire.CodeQuotaExceeded)
 	c.do("PUT", "/v1/leases/a", "{}").is(200)

@@ -31,6 +31,8 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // unreadRequests returns, for every route and operation of a session, the requests with the largest
@@ -125,12 +127,12 @@ func newHeavyServer(g *guardedServer, n int) *heavyServer {
 	}
 	gone := g.node.do(new(grant("gone"))).Lease.Epoch
 	for i := range 70 {
-		id := registry.MessageID{1, byte(i)}
+		id := mail.MessageID{1, byte(i)}
 		for _, box := range []string{"eve", "gone"} {
-			g.node.do(&registry.Send{NS: "default", ID: box, Message: id, TTL: 3_600_000, Body: registry.Body{Binary: true, Data: make([]byte, wire.MaxMessage)}})
+			g.node.do(&registry.Send{NS: "default", ID: box, Message: id, TTL: 3_600_000, Body: mail.Body{Binary: true, Data: make([]byte, wire.MaxMessage)}})
 		}
-		g.node.do(&registry.Deliver{NS: "default", Owner: "gone", Message: id, TTL: 3_600_000, Body: registry.Body{Binary: true, Data: make([]byte, wire.MaxMessage)}})
-		g.node.do(&registry.Nack{NS: "default", ID: "gone", Messages: []registry.MessageID{id}, GiveUp: true})
+		g.node.do(&registry.Deliver{NS: "default", Owner: "gone", Message: id, TTL: 3_600_000, Body: mail.Body{Binary: true, Data: make([]byte, wire.MaxMessage)}})
+		g.node.do(&registry.Nack{NS: "default", ID: "gone", Messages: []mail.MessageID{id}, GiveUp: true})
 	}
 	g.node.do(&registry.Leave{NS: "default", ID: "gone", Epoch: gone})
 	s.values["empty"], spec.Service, spec.Owner = g.node.Revision(), "eve", "eve"
@@ -206,7 +208,7 @@ func TestUnreadResponsesTakeBoundedMemory(t *testing.T) {
 	const clients, most = 40, 96 << 20
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
 		s := newHeavyServer(g, 1000)
-		other := showing(g.addToken(registry.Token{Role: wire.RoleService, Namespaces: []string{"shop"}, IDs: []string{"*"}}))
+		other := showing(g.addToken(policy.Token{Role: wire.RoleService, Namespaces: []string{"shop"}, IDs: []string{"*"}}))
 		tried := map[string]bool{} // methods and encodings
 		for n, line := range unreadRequests(t) {
 			kind, _, _ := strings.Cut(line, " ")
@@ -442,7 +444,7 @@ func TestPrefaceOfHTTP2OverHTTP1LeavesNoGoroutine(t *testing.T) {
 func TestLargeResponsePrecedesTheMailOfItsLeases(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
 		s := newHeavyServer(g, 1)
-		g.node.do(&registry.Send{NS: "default", ID: fmt.Sprintf("%0128d", 0), Message: registry.MessageID{2}, TTL: 60_000, Body: registry.Body{Data: []byte("1")}})
+		g.node.do(&registry.Send{NS: "default", ID: fmt.Sprintf("%0128d", 0), Message: mail.MessageID{2}, TTL: 60_000, Body: mail.Body{Data: []byte("1")}})
 		l := g.dialSession(showing(s.abuser))
 		l.sendRaw(websocket.TextMessage, `{"op":"list","rid":1,"service":"none"}`) // the writer blocks on its response
 		synctest.Wait()

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // sendBacklog sends messages of 50 kB, each to a mailbox of its own, and returns their acks.
@@ -25,7 +26,7 @@ func sendBacklog(t testing.TB, s *Store, from, to int) (acks []registry.Command)
 		if out := propose(t, s, c); out.Results[0].Code != core.OK {
 			t.Fatalf("message %d: %v", n, out.Results[0].Code)
 		}
-		acks = append(acks, &registry.Ack{NS: c.NS, ID: c.ID, Messages: []registry.MessageID{c.Message}})
+		acks = append(acks, &registry.Ack{NS: c.NS, ID: c.ID, Messages: []mail.MessageID{c.Message}})
 	}
 	return acks
 }

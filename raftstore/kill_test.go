@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 const childEnv = "RAFTSTORE_TEST_CHILD"
@@ -208,11 +209,13 @@ func checkSurvived(t *testing.T, path string, acknowledged *acknowledged) {
 // the child has not printed the acknowledgement, both are right.
 func checkMessage(t *testing.T, m *machine, n int, ended bool) {
 	t.Helper()
-	var message registry.Message
-	m.view(func(r *registry.Replica, _ time.Duration) { message, _ = r.Message("default", "m", messageID(n)) })
+	var message mail.Message
+	m.view(func(r *registry.Replica, _ time.Duration) {
+		message, _ = r.Mail().Message("default", "m", messageID(n))
+	})
 	switch {
-	case message.State == registry.MessageAcked && n%3 == 0:
-	case ended || message.State != registry.MessagePending:
+	case message.State == mail.MessageAcked && n%3 == 0:
+	case ended || message.State != mail.MessagePending:
 		t.Errorf("message %d is %v, its ack was answered: %v", n, message.State, ended)
 	default:
 		m.hasBody(t, n, true)

@@ -293,7 +293,7 @@ func (m *machine) newBackupHead() format.BackupHead {
 	r := m.replica
 	return format.BackupHead{
 		Node: m.node, Made: time.Now().UnixMilli(), Revision: r.Revision(),
-		Leases: uint64(r.Leases().Len()), Messages: uint64(r.Undelivered()),
+		Leases: uint64(r.Leases().Len()), Messages: uint64(r.Mail().Undelivered()),
 	}
 }
 

@@ -14,10 +14,11 @@ import (
 
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-func messageID(n int) (id registry.MessageID) {
+func messageID(n int) (id mail.MessageID) {
 	copy(id[:], fmt.Sprintf("%016d", n))
 	return id
 }
@@ -26,23 +27,25 @@ func messageID(n int) (id registry.MessageID) {
 func send(n int) *registry.Send {
 	return &registry.Send{
 		NS: "default", ID: "m", Message: messageID(n), TTL: 3_600_000,
-		Body: registry.Body{Data: fmt.Appendf(nil, "body of %d", n)},
+		Body: mail.Body{Data: fmt.Appendf(nil, "body of %d", n)},
 	}
 }
 
 func ack(n int) *registry.Ack {
-	return &registry.Ack{NS: "default", ID: "m", Messages: []registry.MessageID{messageID(n)}}
+	return &registry.Ack{NS: "default", ID: "m", Messages: []mail.MessageID{messageID(n)}}
 }
 
 // bodyOf reads the body of message n, "" if there is none.
 func bodyOf(m *machine, n int) (string, error) {
-	var message registry.Message
-	m.view(func(r *registry.Replica, _ time.Duration) { message, _ = r.Message("default", "m", messageID(n)) })
+	var message mail.Message
+	m.view(func(r *registry.Replica, _ time.Duration) {
+		message, _ = r.Mail().Message("default", "m", messageID(n))
+	})
 	record, err := m.readRecord(record.KindBody, message.Key)
 	if err != nil || record == nil {
 		return "", err
 	}
-	b, err := registry.DecodeBody(record)
+	b, err := mail.DecodeBody(record)
 	return string(b.Data), err
 }
 
@@ -80,7 +83,7 @@ func TestRecordIsFoundOnItsWay(t *testing.T) {
 	}
 	m.hasBody(t, 1, true)
 
-	m.apply(t, 2, &registry.Nack{NS: "default", ID: "m", Messages: []registry.MessageID{messageID(1)}, Reason: "busy"})
+	m.apply(t, 2, &registry.Nack{NS: "default", ID: "m", Messages: []mail.MessageID{messageID(1)}, Reason: "busy"})
 	must(t, m.flush())
 	m.apply(t, 3, ack(1))
 	m.captureChanges()
@@ -179,7 +182,7 @@ func TestRecordsAmidARestore(t *testing.T) {
 		}
 		looked = true
 		m.view(func(r *registry.Replica, _ time.Duration) {
-			page := r.Messages("default", "m", 0, 1, 0)
+			page := r.Mail().Messages("default", "m", 0, 1, 0)
 			if len(page.Messages) > 0 {
 				t.Errorf("it waits still, and its body is no more")
 			}
@@ -206,12 +209,12 @@ func running(done <-chan struct{}) bool {
 func readAll(t *testing.T, m *machine, resets *int, done <-chan struct{}) {
 	for running(done) {
 		var (
-			page         registry.MessagePage
+			page         mail.Page
 			listedBy     *registry.Replica
 			resetsBefore int
 		)
 		m.view(func(r *registry.Replica, _ time.Duration) {
-			page, listedBy, resetsBefore = r.Messages("default", "m", 0, 100, 0), r, *resets
+			page, listedBy, resetsBefore = r.Mail().Messages("default", "m", 0, 100, 0), r, *resets
 		})
 		for _, message := range page.Messages {
 			record, err := m.readRecord(record.KindBody, message.Key)
@@ -230,8 +233,8 @@ func readAll(t *testing.T, m *machine, resets *int, done <-chan struct{}) {
 	}
 }
 
-func waitsIn(r *registry.Replica, message registry.Message) bool {
-	now, ok := r.Message("default", "m", message.ID)
+func waitsIn(r *registry.Replica, message mail.Message) bool {
+	now, ok := r.Mail().Message("default", "m", message.ID)
 	return ok && now == message
 }
 
@@ -243,7 +246,7 @@ func TestRecordOfAStore(t *testing.T) {
 		must(t, s.Close())
 		s = openSingle(t, path)
 		rec, ok, err := s.Record(record.KindBody, key[:])
-		if b, _ := registry.DecodeBody(rec); !ok || err != nil || string(b.Data) != "body of 1" {
+		if b, _ := mail.DecodeBody(rec); !ok || err != nil || string(b.Data) != "body of 1" {
 			t.Errorf("after a restart: %q, %v, %v", rec, ok, err)
 		}
 		for _, none := range [][]byte{nil, make([]byte, 16)} {

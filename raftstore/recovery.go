@@ -82,7 +82,7 @@ func (r *Recovery) readState() error {
 	m := r.machine
 	r.info.Identity = r.dir.Identity()
 	r.info.Revision, r.info.Leases = m.replica.Revision(), uint64(m.replica.Leases().Len())
-	r.info.Messages = uint64(m.replica.Undelivered())
+	r.info.Messages = uint64(m.replica.Mail().Undelivered())
 	return nil
 }
 

@@ -163,7 +163,7 @@ func (m *machine) newRestoration(p *piece, l *raft.Log) registry.Restoration {
 	return registry.Restoration{
 		At:       registry.Position{Index: l.Index, Term: l.Term},
 		Revision: max(m.replica.Revision()+1, p.revision),
-		Wall:     max(wall, p.wall), ClusterID: p.clusterID, Rules: m.replica.Rules(), Policy: m.replica.Policy(),
-		Slots: m.replica.OccupiedSlots(),
+		Wall:     max(wall, p.wall), ClusterID: p.clusterID, Rules: m.replica.Rules(), Policy: m.replica.Policy().Snapshot(),
+		Slots: m.replica.Locks().OccupiedSlots(),
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // A revocation outlives the restore of a backup that has the token, and of one from before
@@ -17,10 +18,10 @@ func TestARevocationOutlivesRestores(t *testing.T) {
 	fill(t, s, 2)
 	levelZero, _ := backupOf(t, s)
 	propose(t, s, &registry.SetRules{Level: core.TokenRules})
-	propose(t, s, &registry.CreateToken{Token: registry.Token{ID: "leaked"}})
+	propose(t, s, &registry.CreateToken{Token: policy.Token{ID: "leaked"}})
 	withToken, _ := backupOf(t, s)
 	propose(t, s, &registry.RevokeToken{ID: "leaked"})
-	propose(t, s, &registry.CreateToken{Token: registry.Token{ID: "new"}})
+	propose(t, s, &registry.CreateToken{Token: policy.Token{ID: "new"}})
 	for _, stream := range [][]byte{withToken, levelZero} {
 		_, err := upload(t, s, stream).Send(t.Context(), "", func(_ context.Context, piece []byte) (registry.Outcome, error) {
 			return s.ProposePiece(piece).Wait()
@@ -33,7 +34,7 @@ func TestARevocationOutlivesRestores(t *testing.T) {
 			t.Errorf("after a restart the digest is %x, want %x", again, sum)
 		}
 		s.View(func(r *registry.Replica, _ time.Duration) {
-			if list := r.Tokens(); len(list) != 2 || list[0].RevokedAt == 0 || list[1].RevokedAt != 0 {
+			if list := r.Policy().Tokens(); len(list) != 2 || list[0].RevokedAt == 0 || list[1].RevokedAt != 0 {
 				t.Errorf("the tokens are %+v", list)
 			}
 		})

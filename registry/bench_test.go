@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -267,8 +268,8 @@ func BenchmarkApplyMixed(b *testing.B) {
 				k := (at + 16 + j) % len(grants)
 				id := messageID(4*i + j)
 				commands = append(commands, draining(&held[k]),
-					&Send{NS: "default", ID: held[k].Lease.ID, Message: id, TTL: 3_600_000, Body: Body{Data: make([]byte, 200)}},
-					&Ack{NS: "default", ID: held[k].Lease.ID, Messages: []MessageID{id}})
+					&Send{NS: "default", ID: held[k].Lease.ID, Message: id, TTL: 3_600_000, Body: mail.Body{Data: make([]byte, 200)}},
+					&Ack{NS: "default", ID: held[k].Lease.ID, Messages: []mail.MessageID{id}})
 			}
 			out := l.apply(commands...)
 			for j := range 16 {

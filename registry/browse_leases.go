@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/locks"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -260,17 +259,4 @@ func (k *certificates) stepEnds(sc *endScan, visit func(c *certificate, isChild 
 	}
 	*sc = endScan{sieve: sc.sieve, list: sc.list + 1}
 	return sc.list < len(k.lists)
-}
-
-// ScanLockNames appends the next locks after one, by namespace and name, to found. It appends none
-// after the last lock.
-func (s *State) ScanLockNames(after core.Identity, found []core.Identity) []core.Identity {
-	left := browseStep
-	s.locks.Ascend(after.NS, after.ID, func(l *locks.Lock) bool {
-		if name := l.Identity; name != after {
-			found, left = append(found, name), left-1
-		}
-		return left > 0
-	})
-	return found
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -89,12 +90,12 @@ func (r *reader) err() error {
 	return r.Err()
 }
 
-func (r *reader) messageID() (id MessageID) {
+func (r *reader) messageID() (id mail.MessageID) {
 	copy(id[:], r.Next(len(id)))
 	return id
 }
 
-func appendMessageIDs(dst []byte, ids []MessageID) []byte {
+func appendMessageIDs(dst []byte, ids []mail.MessageID) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(ids)))
 	for i := range ids {
 		dst = append(dst, ids[i][:]...)
@@ -102,8 +103,8 @@ func appendMessageIDs(dst []byte, ids []MessageID) []byte {
 	return dst
 }
 
-func (r *reader) messageIDs() []MessageID {
-	return record.ReadList(&r.Reader, len(MessageID{}), r.messageID)
+func (r *reader) messageIDs() []mail.MessageID {
+	return record.ReadList(&r.Reader, len(mail.MessageID{}), r.messageID)
 }
 
 // commandHead is the length of a command's length and kind.

@@ -11,6 +11,8 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -130,7 +132,7 @@ func FuzzDecodeEntry(f *testing.F) {
 		newSend(1), &Nack{NS: "ns", ID: "m", Messages: messageIDs(1)}, &Ack{NS: "ns", ID: "m", UpTo: 1}, &Requeue{"ns", "m", messageID(1)},
 		&Leave{NS: "a", ID: "x", Epoch: 1}, &Evict{NS: "a", ID: "x"}, &Expire{Term: 1, Burials: []Burial{{1, 1, 1, 1}}}, &Serve{Term: 1, ClusterID: "c"}, &Check{},
 		&Hold{Term: 1, NS: "a", Service: "web", Reason: "1 of 1", MaxMS: 1, RestMS: 1, Burials: []Burial{{1, 1, 1, 1}}}, &Release{"a", "web"},
-		&SetRules{Level: core.TokenRules}, createToken("t", AdminRole), revokeFirst(1), &SetQuotas{Quotas{1, 1}}, &Evict{NS: "a", ID: "x", By: "t"},
+		&SetRules{Level: core.TokenRules}, createToken("t", policy.AdminRole), revokeFirst(1), &SetQuotas{policy.Quotas{Leases: 1, MailBytes: 1}}, &Evict{NS: "a", ID: "x", By: "t"},
 	}}).Append(nil))
 	f.Add((&Entry{Commands: failingCommands()}).Append(nil))
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -315,8 +317,8 @@ func TestReplayedKeepsRenewals(t *testing.T) {
 func commonCommands() map[string]Command {
 	commands := map[string]Command{
 		"grant": typicalGrant(1, 10_000),
-		"send":  &Send{NS: "default", ID: "web-000001", Message: messageID(1), TTL: 3_600_000, Body: Body{From: "billing", Data: make([]byte, 200)}},
-		"ack":   &Ack{NS: "default", ID: "web-000001", Messages: []MessageID{messageID(1)}},
+		"send":  &Send{NS: "default", ID: "web-000001", Message: messageID(1), TTL: 3_600_000, Body: mail.Body{From: "billing", Data: make([]byte, 200)}},
+		"ack":   &Ack{NS: "default", ID: "web-000001", Messages: []mail.MessageID{messageID(1)}},
 	}
 	for _, n := range []int{1, 16, 1000, 8000} {
 		commands[fmt.Sprintf("beats=%d", n)] = &Renew{Beats: make(Beats, n*BeatSize)}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -139,10 +140,10 @@ func TestNewCommandsNeedANewRulesLevel(t *testing.T) {
 	const lastReleasedKind, lastReleasedRules = 44, 6 // of 868c2b80
 	for kind, c := range decodableKinds() {
 		if kind == kindCreateServiceToken { // no valid encoding of this kind lacks services
-			c = &CreateToken{Token: Token{Services: []string{"pay"}}}
+			c = &CreateToken{Token: policy.Token{Services: []string{"pay"}}}
 		}
 		if kind == kindCreateDeviceToken { // likewise for recipients
-			c = &CreateToken{Token: Token{SendTo: []string{"backend"}}}
+			c = &CreateToken{Token: policy.Token{SendTo: []string{"backend"}}}
 		}
 		if kind == kindNackWith { // and for flags
 			c = &Nack{GiveUp: true}

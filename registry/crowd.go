@@ -127,5 +127,5 @@ func (s *State) needsPromptExpiry(device *lease.Live) bool {
 func (s *State) isDeclaredOrServes(l *lease.Live) bool {
 	group := s.leases.Group(l.Group)
 	serves := group.Service != "" && l.Packed.Details().HasAddress()
-	return serves || s.isDeclared(group.NS(), l.ID())
+	return serves || s.tables.IsDeclared(group.NS(), l.ID())
 }

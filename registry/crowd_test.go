@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 // crowdBench is a leader whose wall clock runs with its lease clock. It expires what is due, and notes when.
@@ -160,7 +161,7 @@ func TestOnlyUndeclaredDevicesWaitForACrowd(t *testing.T) {
 	c.add("preview", 0, lease.Spec{Parent: c.childOf("laptop"), Service: "web", Address: "10.0.0.2"})
 	c.add("seat", 0, lease.Spec{Parent: c.childOf("tab"), Service: "lobby"})
 	c.add("upload", crowdTTL, lease.Spec{Parent: c.childOf("tab")})
-	c.do(&WriteIncidents{Records: []IncidentRecord{declaring("declared", "{}"), declaring("valve", "{}")}})
+	c.do(&WriteIncidents{Records: []tables.Record{declaring("declared", "{}"), declaring("valve", "{}")}})
 	lock := Grant{NS: "ns", ID: "report:tab", TTL: uint32(crowdTTL.Milliseconds()), Spec: lease.Spec{Owner: "tab"}}
 	c.epochs[lock.ID] = c.do(&Contend{Grant: lock, Limit: 1}).Lease.Epoch
 	c.changeLeader()

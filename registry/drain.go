@@ -1,7 +1,6 @@
 package registry
 
 import (
-	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
 )
@@ -10,17 +9,8 @@ import (
 // that by reporting a pass. It is drained if somebody asked for it, which no check undoes, and which
 // may outlast the lease. This file has those rules, which apply from DrainRules on.
 
-// DrainTable is the table of kept drains among the records of WriteIncidents. Their names are ids.
-// While an id has a record, its leases are drained, if Spec.ObeysKeptDrain says so.
-const DrainTable = tableid.Drains
-
-// KeepsDrain reports whether an id has a kept drain.
-func (s *State) KeepsDrain(ns, id string) bool {
-	return s.core.Rules >= core.DrainRules && s.incidents.Get(IncidentKey{Table: DrainTable, NS: ns, Name: id}) != ""
-}
-
 func (s *State) mustDrain(ns, id string, spec *lease.Spec) bool {
-	return spec.ObeysKeptDrain(s.core.Rules) && s.KeepsDrain(ns, id)
+	return spec.ObeysKeptDrain(s.core.Rules) && s.tables.KeepsDrain(ns, id)
 }
 
 // applyKeptDrain drains the changed copy l of a live lease if its id has a kept drain. A pinged lease

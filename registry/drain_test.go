@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 // Each script is a list of steps on one id, with the state that the last step leaves.
@@ -59,7 +60,7 @@ func TestDrainsAndChecks(t *testing.T) {
 			}
 			b := newBenchAt(t, &SetRules{Level: level})
 			var last lease.Lease
-			key := IncidentKey{Table: DrainTable, NS: "ns", Name: "a"}
+			key := tables.Key{Table: tables.Drains, NS: "ns", Name: "a"}
 			for step := range strings.FieldsSeq(strings.TrimPrefix(script, "old")) {
 				grant, burials := Grant{NS: "ns", ID: "a", TTL: 1000}, []Burial{{Epoch: last.Epoch}}
 				patch := func(state *lease.State, check *lease.CheckResult) Command {
@@ -81,8 +82,8 @@ func TestDrainsAndChecks(t *testing.T) {
 					"pass":     patch(nil, &lease.CheckResult{}),
 					"hold":     &Hold{Term: 1, NS: "ns", Reason: "many", Burials: burials},
 					"expire":   &Expire{Term: 1, Burials: burials},
-					"keep":     &WriteIncidents{Records: []IncidentRecord{{Key: key, Value: "{}"}}},
-					"forget":   &WriteIncidents{Records: []IncidentRecord{{Key: key}}},
+					"keep":     &WriteIncidents{Records: []tables.Record{{Key: key, Value: "{}"}}},
+					"forget":   &WriteIncidents{Records: []tables.Record{{Key: key}}},
 					"raise":    &SetRules{Level: core.DrainRules},
 				}[step]
 				if step == "reload" {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 // auditOwnerLists checks that the lists of owners agree with their presence.
@@ -28,13 +30,13 @@ func auditOwnerLists(s *State) error {
 	return nil
 }
 
-func declaring(id, value string) IncidentRecord {
-	return IncidentRecord{Key: IncidentKey{Table: ExpectationTable, NS: "ns", Name: "instance/" + id}, Value: value}
+func declaring(id, value string) tables.Record {
+	return tables.Record{Key: tables.Key{Table: tables.Expectations, NS: "ns", Name: "instance/" + id}, Value: value}
 }
 
 func TestDeclarationKeepsNoEndBelowItsLevel(t *testing.T) {
 	b := newEndsBench(t, core.FleetRules-1, 3)
-	b.entry(&WriteIncidents{Records: []IncidentRecord{declaring("x", "{}")}})
+	b.entry(&WriteIncidents{Records: []tables.Record{declaring("x", "{}")}})
 	b.come("ns", "x", lease.Spec{}, true)
 	if b.passTime(25 * time.Hour); b.keeps("ns", "x") {
 		t.Error("the end record is kept")
@@ -57,13 +59,13 @@ func TestDeclaredIDsKeepTheirNewestEnd(t *testing.T) {
 			"declare": func(r *rapid.T) {
 				id := someID.Draw(r, "id")
 				both(func(b *bench) {
-					b.entry(&WriteIncidents{Records: []IncidentRecord{declaring(id, ""), declaring(id, "{}")}})
+					b.entry(&WriteIncidents{Records: []tables.Record{declaring(id, ""), declaring(id, "{}")}})
 				})
 				declared[id] = true
 			},
 			"withdraw": func(r *rapid.T) {
 				id := someID.Draw(r, "id")
-				both(func(b *bench) { b.entry(&WriteIncidents{Records: []IncidentRecord{declaring(id, "")}}) })
+				both(func(b *bench) { b.entry(&WriteIncidents{Records: []tables.Record{declaring(id, "")}}) })
 				delete(declared, id)
 				delete(owed, id)
 			},
@@ -116,7 +118,7 @@ func TestCancelEndsOnlyOneMessageAndItsCopies(t *testing.T) {
 	b.expect(core.RulesTooOld, cancel(1))
 	b.entry(&SetRules{Level: core.FleetRules})
 	b.expect(core.NoMessage, cancel(1))
-	b.limits(MailLimits{MaxAttempts: 1})
+	b.limits(mail.Limits{MaxAttempts: 1})
 	b.enter("bob", "phone")
 	b.enter("bob", "laptop")
 	b.deliver(toRoom(3), 2, 0)
@@ -127,8 +129,8 @@ func TestCancelEndsOnlyOneMessageAndItsCopies(t *testing.T) {
 	b.expect(core.OK, &Ack{NS: "ns", ID: "phone", Messages: messageIDs(2)})
 	for _, want := range []struct {
 		message, ended int
-		state          MessageState
-	}{{1, 3, MessageExpired}, {1, 0, MessageExpired}, {2, 1, MessageAcked}, {3, 1, MessageExpired}} {
+		state          mail.MessageState
+	}{{1, 3, mail.MessageExpired}, {1, 0, mail.MessageExpired}, {2, 1, mail.MessageAcked}, {3, 1, mail.MessageExpired}} {
 		if done := b.expect(core.OK, cancel(want.message)).Mail; done.Acked != want.ended || done.Message.State != want.state {
 			t.Errorf("got %+v, want %+v", done, want)
 		}
@@ -136,7 +138,7 @@ func TestCancelEndsOnlyOneMessageAndItsCopies(t *testing.T) {
 	b.reload()
 	b.enter("bob", "tablet")
 	for id, want := range map[string]int{"phone": 2, "laptop": 2, "tablet": 1} {
-		if box := b.r.Mailbox("ns", id, 0); box.Pending != want || box.Dead != 0 {
+		if box := b.r.Mail().Mailbox("ns", id, 0); box.Pending != want || box.Dead != 0 {
 			t.Errorf("%s: %+v, want %d pending", id, box, want)
 		}
 	}

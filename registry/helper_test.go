@@ -11,9 +11,9 @@ import (
 
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/locks"
-	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/lock"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // Constants of package mail. They are part of the rules, so the tests pin their values.
@@ -30,8 +30,8 @@ const (
 	ownerMailbox    = "/owner/"
 )
 
-func newBodyKey(number, offset uint64) BodyKey {
-	return BodyKey(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, number), offset))
+func newBodyKey(number, offset uint64) mail.BodyKey {
+	return mail.BodyKey(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, number), offset))
 }
 
 // bench drives one replica through the codec, as a log would.
@@ -111,7 +111,7 @@ func audit(s *State) error {
 	if err != nil {
 		return err
 	}
-	ofLocks, err := locks.Audit(s.locks)
+	ofLocks, err := lock.Audit(s.locks)
 	if err != nil {
 		return err
 	}
@@ -376,11 +376,11 @@ func drawEntry(t *rapid.T, revision uint64) Entry {
 	return e
 }
 
-func drawMessageID(t *rapid.T) MessageID {
+func drawMessageID(t *rapid.T) mail.MessageID {
 	return messageID(rapid.IntRange(1, 5).Draw(t, "message"))
 }
 
-func drawMessageIDs(t *rapid.T) []MessageID {
+func drawMessageIDs(t *rapid.T) []mail.MessageID {
 	return nilIfEmpty(rapid.SliceOfN(rapid.Custom(drawMessageID), 0, 4).Draw(t, "messages"))
 }
 
@@ -394,14 +394,14 @@ func drawMailCommand(t *rapid.T, epoch uint64) Command {
 	case 10, 11:
 		c := &Redeliver{NS: ns, ID: id}
 		for offset := range rapid.Uint64Range(0, 6).Draw(t, "delivered") {
-			c.Deliveries = append(c.Deliveries, Delivery{offset + 1, rapid.Uint32Range(1, 2).Draw(t, "attempts")})
+			c.Deliveries = append(c.Deliveries, mail.Delivery{Offset: offset + 1, Attempts: rapid.Uint32Range(1, 2).Draw(t, "attempts")})
 		}
 		return c
 	case 0, 1, 2, 3:
 		return &Send{
 			Strict: drawStrict(t),
 			NS:     ns, ID: id, Message: drawMessageID(t), TTL: rapid.SampledFrom([]uint64{0, 3000, 60_000, 60_000}).Draw(t, "ttl"),
-			Body: Body{From: "f", Data: slices.Repeat([]byte{'x'}, rapid.IntRange(0, 9).Draw(t, "size"))}, Sender: someSender.Draw(t, "sender"),
+			Body: mail.Body{From: "f", Data: slices.Repeat([]byte{'x'}, rapid.IntRange(0, 9).Draw(t, "size"))}, Sender: someSender.Draw(t, "sender"),
 		}
 	case 4, 5:
 		return &Ack{NS: ns, ID: id, Epoch: epoch, UpTo: rapid.SampledFrom([]uint64{0, 0, 1, 2, 3, 6}).Draw(t, "up to"), Messages: drawMessageIDs(t)}
@@ -416,9 +416,9 @@ func drawMailCommand(t *rapid.T, epoch uint64) Command {
 }
 
 // drawMailLimits draws limits that are low enough to take effect.
-func drawMailLimits(t *rapid.T) MailLimits {
+func drawMailLimits(t *rapid.T) mail.Limits {
 	few := rapid.Uint32Range(1, 4)
-	return MailLimits{
+	return mail.Limits{
 		Messages: few.Draw(t, "waiting"), Bytes: rapid.SampledFrom([]uint64{0, 20}).Draw(t, "bytes"),
 		TotalBytes: rapid.SampledFrom([]uint64{0, 8 * messageOverhead}).Draw(t, "total"), MaxAttempts: rapid.Uint32Range(0, 4).Draw(t, "attempts"),
 		Tombstones: few.Draw(t, "tombstones"), TombstoneMS: rapid.SampledFrom([]uint64{0, 1000}).Draw(t, "tombstone age"),

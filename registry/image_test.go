@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -266,10 +267,10 @@ func FuzzMailRecords(f *testing.F) {
 	f.Add([]byte{record.Version, 0, 0, 0})
 	f.Add([]byte{record.Version, 'b', 'u', 's', 'y'})
 	f.Fuzz(func(t *testing.T, record []byte) {
-		if b, err := DecodeBody(record); err == nil && len(b.Data) > len(record) {
+		if b, err := mail.DecodeBody(record); err == nil && len(b.Data) > len(record) {
 			t.Errorf("%d bytes of %d", len(b.Data), len(record))
 		}
-		if r, err := DecodeReason(record); err == nil && len(r) > len(record) {
+		if r, err := mail.DecodeReason(record); err == nil && len(r) > len(record) {
 			t.Errorf("%d bytes of %d", len(r), len(record))
 		}
 	})

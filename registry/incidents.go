@@ -3,23 +3,15 @@ package registry
 import (
 	"encoding/binary"
 
-	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/incidents"
 	"github.com/rollcall/rollcall/registry/record"
-)
-
-type (
-	// IncidentKey identifies an IncidentRecord.
-	IncidentKey = incidents.Key
-	// IncidentRecord is an incident, an expectation, a silence or the like. The registry does not read its value.
-	IncidentRecord = incidents.Record
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 // WriteIncidents sets and deletes records, all or none. It makes no revision. The codes are OK,
 // Superseded if a record of If has another value, OverQuota, and RulesTooOld.
 type WriteIncidents struct {
-	If, Records []IncidentRecord
+	If, Records []tables.Record
 	// Limit, unless it is 0, and LimitPerNS are the most records that a table may grow to.
 	Limit, LimitPerNS uint32
 }
@@ -29,7 +21,7 @@ func (*WriteIncidents) effect() effect { return changesRecords } // a full disk 
 
 func (c *WriteIncidents) size() int {
 	n := commandOverhead
-	for _, list := range [...][]IncidentRecord{c.If, c.Records} {
+	for _, list := range [...][]tables.Record{c.If, c.Records} {
 		for _, r := range list {
 			n += namedSize(r.NS, r.Name) + len(r.Value)
 		}
@@ -43,7 +35,7 @@ func (c *WriteIncidents) encode(dst []byte) []byte {
 
 func (c *WriteIncidents) appendFields(dst []byte) []byte {
 	dst = record.AppendUvarints(dst, uint64(c.Limit), uint64(c.LimitPerNS))
-	for _, list := range [...][]IncidentRecord{c.If, c.Records} {
+	for _, list := range [...][]tables.Record{c.If, c.Records} {
 		dst = binary.AppendUvarint(dst, uint64(len(list)))
 		for _, r := range list {
 			dst = record.AppendString(record.AppendString(record.AppendString(append(dst, r.Table), r.NS), r.Name), r.Value)
@@ -56,9 +48,9 @@ func (*WriteIncidents) decode(r *reader, _ commandKind) Command { return r.write
 
 func (r *reader) writeIncidents() *WriteIncidents {
 	c := &WriteIncidents{Limit: r.Uvarint32(), LimitPerNS: r.Uvarint32()}
-	for _, list := range [...]*[]IncidentRecord{&c.If, &c.Records} {
+	for _, list := range [...]*[]tables.Record{&c.If, &c.Records} {
 		for range r.Count(4) {
-			*list = append(*list, IncidentRecord{Key: IncidentKey{Table: r.Byte(), NS: r.Text(), Name: r.Text()}, Value: r.Text()})
+			*list = append(*list, tables.Record{Key: tables.Key{Table: r.Byte(), NS: r.Text(), Name: r.Text()}, Value: r.Text()})
 		}
 	}
 	return c
@@ -74,11 +66,11 @@ func (c *WriteIncidents) apply(s *State) Result {
 
 func (c *WriteIncidents) check(s *State) core.Code {
 	for _, r := range c.If {
-		if s.incidents.Get(r.Key) != r.Value {
+		if s.tables.Get(r.Key) != r.Value {
 			return core.Superseded
 		}
 	}
-	if c.Limit > 0 && !s.incidents.Fits(c.Records, c.Limit, c.LimitPerNS) {
+	if c.Limit > 0 && !s.tables.Fits(c.Records, c.Limit, c.LimitPerNS) {
 		return core.OverQuota
 	}
 	return core.OK
@@ -86,7 +78,7 @@ func (c *WriteIncidents) check(s *State) core.Code {
 
 func (c *WriteIncidents) put(s *State) {
 	for _, r := range c.Records {
-		s.incidents.Put(r)
+		s.tables.Put(r)
 	}
 	s.forgetUndeclared(c.Records)
 }
@@ -97,21 +89,10 @@ func (s *State) CheckIncidents(c *WriteIncidents) core.Code { return c.check(s) 
 // IsEmpty reports whether a restore would discard nothing that a client has written. Tokens, keys, bans
 // and quotas outlast a restore, and the leader writes the other tables by itself.
 func (s *State) IsEmpty() bool {
-	for _, table := range [...]uint8{tableid.Expectations, tableid.Silences, tableid.Jobs, tableid.Drains} {
-		if s.incidents.Version(table) != 0 {
+	for _, table := range [...]uint8{tables.Expectations, tables.Silences, tables.Jobs, tables.Drains} {
+		if s.tables.Version(table) != 0 {
 			return false
 		}
 	}
 	return s.Unchanged()
-}
-
-// IncidentValue returns the value of a record, or "".
-func (s *State) IncidentValue(k IncidentKey) string { return s.incidents.Get(k) }
-
-// IncidentTable returns a hash of the records of a table, and unless that is known, the records.
-func (s *State) IncidentTable(table uint8, known uint64) (version uint64, records []IncidentRecord) {
-	if version = s.incidents.Version(table); version != known {
-		records = s.incidents.List(table)
-	}
-	return version, records
 }

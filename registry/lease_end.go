@@ -29,7 +29,7 @@ type ending struct {
 func (s *State) endLease(slot uint32, how ending) (*lease.Lease, *lease.EndRecord) {
 	before := new(s.leases.Copy(slot))
 	c := s.newCertificate(slot, how)
-	c.drained = s.core.Rules >= core.DrainRules && before.IsDrained() && !s.KeepsDrain(before.NS, before.ID) // a kept drain ends with its record
+	c.drained = s.core.Rules >= core.DrainRules && before.IsDrained() && !s.tables.KeepsDrain(before.NS, before.ID) // a kept drain ends with its record
 	if before.Spec.IsDevice() {
 		s.noteSighting(before, how.cause)
 	}

@@ -5,8 +5,9 @@ import (
 	"fmt"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/locks"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/lock"
+	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -124,7 +125,7 @@ func (s *State) loadLease(epoch uint64, r *reader) error {
 	v := lease.ReadRecord(&r.Reader)
 	var limit uint32
 	if r.Len() > 0 {
-		limit = locks.ReadLimit(&r.Reader)
+		limit = lock.ReadLimit(&r.Reader)
 	}
 	if err := r.err(); err != nil {
 		return err
@@ -213,14 +214,14 @@ func (s *State) replayEntry(at Position, e *Entry) Outcome {
 // Restoration says how a state that was loaded from a backup continues. All replicas take
 // it from the same log entry.
 type Restoration struct {
-	At        Position // of the entry that restores it
-	Revision  uint64   // the least revision with which the state continues
-	Wall      int64    // the least wall time
-	ClusterID string   // the cluster whose state it becomes
-	Rules     uint32   // the least rules level
-	Policy    *Policy  // of the state that the backup replaces; nil if it replaces none
+	At        Position         // of the entry that restores it
+	Revision  uint64           // the least revision with which the state continues
+	Wall      int64            // the least wall time
+	ClusterID string           // the cluster whose state it becomes
+	Rules     uint32           // the least rules level
+	Policy    *policy.Snapshot // of the state that the backup replaces; nil if it replaces none
 
-	Slots *OccupiedSlots // of that state, too
+	Slots []lock.BlockedSlot // the occupied slots of that state, whose holders may still be working
 }
 
 // Restart makes a loaded replica the state of a cluster. The replica must not have applied
@@ -259,16 +260,15 @@ func (s *State) restart(c Restoration) {
 		s.mail.AbandonCopies(s.leases.At(slot).Box)
 		s.removeLease(slot)
 	})
-	if c.Slots != nil && s.core.Rules >= core.InheritedSlotRules {
-		s.locks.Inherit(c.Slots.slots)
+	if s.core.Rules >= core.InheritedSlotRules {
+		s.locks.Inherit(c.Slots)
 	}
 	s.forgetAllEvents()
 	for _, t := range s.topics {
 		t.Restored()
 	}
 	if c.Policy != nil {
-		s.policy.Merge(&c.Policy.snapshot)
-		s.bans.Merge(c.Policy.bans)
+		s.policy.Merge(c.Policy)
 	}
 	s.leases.Restored()
 	if s.core.Rules >= core.RestoredPingRules && !isRecent {

@@ -4,15 +4,12 @@ import (
 	"encoding/binary"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/locks"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/lock"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// MaxLockLimit is the most holders that a lock can have, 1,000. It bounds the work of a handover.
-const MaxLockLimit = locks.MaxLimit
-
-// Contend grants a lease that joins the queue of the lock LockName(Grant.ID). It never takes
+// Contend grants a lease that joins the queue of the lock Name(Grant.ID). It never takes
 // an id over, and the lease has no service, parent or OnClose. It holds the lock from when State.Turn says so until it ends.
 //
 // The codes are those of Grant, RulesTooOld, and Locked. With Locked, Lease is the first holder.
@@ -20,7 +17,7 @@ const MaxLockLimit = locks.MaxLimit
 type Contend struct {
 	Grant Grant
 	// Limit is how many may hold the lock together with this lease, itself included: 1 to
-	// MaxLockLimit.
+	// MaxLimit.
 	Limit uint32
 	// Try refuses the grant if the lease would have to wait.
 	Try bool
@@ -43,7 +40,7 @@ func (c *Contend) apply(s *State) Result {
 	g := c.Grant
 	g.IfAbsent, g.Spec.Service, g.Spec.Parent, g.Spec.OnClose = true, "", lease.Parent{}, lease.OnClose{}
 	g.Spec.Contends = s.core.Rules >= core.ContenderRules
-	l, limit := s.locks.Find(g.NS, LockName(g.ID)), min(max(c.Limit, 1), MaxLockLimit)
+	l, limit := s.locks.Find(g.NS, lock.Name(g.ID)), min(max(c.Limit, 1), lock.MaxLimit)
 	if slot, alive := s.leases.FindID(g.NS, g.ID); c.Try && !alive && !l.HasFreeSlot(limit) {
 		if r, repeated := s.repeatedGrant(&g, slot, false); repeated {
 			return r
@@ -82,6 +79,3 @@ func (s *State) endContender(ended *lease.EndRecord) {
 	stopped := ended.Cause == lease.CauseExpired || ended.Cause == lease.CauseLeft && !s.entry.inTxn
 	s.locks.Leave(c, ended.ID, ended.TTL, stopped)
 }
-
-// blockingTime returns for how many milliseconds a holder with that TTL blocks its slot.
-func blockingTime(ttl uint32) uint64 { return uint64(ttl) + uint64(lease.MarginMS(ttl)) }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/lock"
 )
 
 // modelSlot is a contender or a blocked slot. The model keeps no queues: it computes them.
@@ -22,8 +23,8 @@ type modelSlot struct {
 // lock returns the epochs of the holders, waiters and blocked slots of the lock of an id, and
 // whether a newcomer with that limit would hold it at once.
 func (m *model) lock(who core.Identity, limit uint32) (holders, waiters, blocked []uint64, free bool) {
-	same := func(o core.Identity) bool { return o.NS == who.NS && LockName(o.ID) == LockName(who.ID) }
-	capacity := MaxLockLimit
+	same := func(o core.Identity) bool { return o.NS == who.NS && lock.Name(o.ID) == lock.Name(who.ID) }
+	capacity := lock.MaxLimit
 	for _, b := range m.blocked {
 		if same(b.Identity) {
 			blocked, capacity = append(blocked, b.epoch), min(capacity, int(b.limit))
@@ -99,7 +100,7 @@ func (m *model) unblock() {
 
 func compareLock(t *rapid.T, s *State, m *model) {
 	who := core.Identity{NS: someNS.Draw(t, "lock ns"), ID: someID.Draw(t, "lock id")}
-	l := s.Lock(who.NS, LockName(who.ID), 100)
+	l := s.Locks().Status(who.NS, lock.Name(who.ID), 100)
 	var got [3][]uint64
 	for i, leases := range [][]lease.Lease{l.Holders, l.Waiters} {
 		for _, lease := range leases {

@@ -10,7 +10,7 @@ import (
 // restore replaces the state with a backup, and checks that its image loads as the same state.
 func (b *bench) restore(backup *disk) {
 	b.t.Helper()
-	b.restart(backup, Restoration{ClusterID: "c", Revision: b.r.Revision() + 1, Rules: b.r.Rules(), Slots: b.r.OccupiedSlots()})
+	b.restart(backup, Restoration{ClusterID: "c", Revision: b.r.Revision() + 1, Rules: b.r.Rules(), Slots: b.r.Locks().OccupiedSlots()})
 	b.wantStored(backup)
 }
 

@@ -12,6 +12,8 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/lock"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func newLockBench(t testing.TB) *bench { return newBenchAt(t, &SetRules{Level: core.LockRules}) }
@@ -43,7 +45,7 @@ func (b *bench) reload() {
 func (b *bench) wantLock(want string) {
 	b.t.Helper()
 	b.check()
-	l := b.r.Lock("ns", "job", 100)
+	l := b.r.Locks().Status("ns", "job", 100)
 	var got []string
 	for _, leases := range [][]lease.Lease{l.Holders, l.Waiters} {
 		for _, lease := range leases {
@@ -63,7 +65,7 @@ func TestLockPassesInOrderOnReleaseAndExpiry(t *testing.T) {
 	b := newLockBench(t)
 	first := b.contend(1, "z", "y", "x")
 	b.wantLock("z | y x |")
-	if !b.r.HasLongQueue("ns", "job") || b.r.HasLongQueue("ns", "unused") {
+	if !b.r.Locks().HasLongQueue("ns", "job") || b.r.Locks().HasLongQueue("ns", "unused") {
 		t.Error("only a lock with more waiters than holders has a long queue")
 	}
 	if holds, waits := b.r.Turn("ns", "job:z", first), b.r.Turn("ns", "job:y", first+1); holds.Code != core.OK || waits.Code != core.Locked {
@@ -77,7 +79,7 @@ func TestLockPassesInOrderOnReleaseAndExpiry(t *testing.T) {
 	b.entry(&Expire{Term: 1, Burials: []Burial{{Epoch: first + 1}}})
 	b.wantLock("x | |")
 	b.entry(&Leave{NS: "ns", ID: "job:x", Epoch: first + 2})
-	if l := b.r.Lock("ns", "job", 1); l.Version != 0 || b.r.locks.Len() != 0 {
+	if l := b.r.Locks().Status("ns", "job", 1); l.Version != 0 || b.r.locks.Len() != 0 {
 		t.Errorf("a free lock is kept: %+v", l)
 	}
 }
@@ -182,7 +184,7 @@ func TestContendIsIdempotentAndTakesNoIDOver(t *testing.T) {
 
 func TestBlockedSlotsCountAgainstQuotas(t *testing.T) {
 	b := newLockBench(t)
-	b.entry(&SetQuotas{Quotas{Leases: 1}}, &LimitNamespaces{Max: 1})
+	b.entry(&SetQuotas{policy.Quotas{Leases: 1}}, &LimitNamespaces{Max: 1})
 	b.contend(1, "a")
 	b.entry(&Evict{NS: "ns", ID: "job:a"})
 	b.wantCode(core.OverQuota, newContend("b", 1))
@@ -224,7 +226,7 @@ func TestLocksExcludeAndSurviveRestarts(t *testing.T) {
 		b, d := newLockBench(t), &disk{records: make(map[string][]byte)}
 		limits, working, newest := map[uint64]uint32{}, map[uint64]lockUser{}, uint64(0)
 		for range rapid.IntRange(1, 60).Draw(rt, "steps") {
-			before := b.r.Lock("ns", "job", 100)
+			before := b.r.Locks().Status("ns", "job", 100)
 			command := drawLockCommand(rt, b.r.State)
 			out := b.entry(command)
 			if c, ok := command.(*Contend); ok && out.Results[0].Code == core.OK {
@@ -238,7 +240,7 @@ func TestLocksExcludeAndSurviveRestarts(t *testing.T) {
 					delete(working, e.Epoch)
 				}
 			}
-			l := b.r.Lock("ns", "job", 100)
+			l := b.r.Locks().Status("ns", "job", 100)
 			for _, h := range l.Holders {
 				if _, known := working[h.Epoch]; !known && h.Epoch < newest {
 					rt.Fatalf("epoch %d holds the lock after %d", h.Epoch, newest)
@@ -259,7 +261,7 @@ func TestLocksExcludeAndSurviveRestarts(t *testing.T) {
 				if err != nil {
 					rt.Fatal(err)
 				}
-				if got := loaded.Lock("ns", "job", 100); got.Version != l.Version || !sameLock(got, l) || audit(loaded.State) != nil {
+				if got := loaded.Locks().Status("ns", "job", 100); got.Version != l.Version || !sameLock(got, l) || audit(loaded.State) != nil {
 					rt.Fatalf("loaded %+v, want %+v", got, l)
 				}
 			}
@@ -280,7 +282,7 @@ func checkWorking(rt *rapid.T, working map[uint64]lockUser, now uint64) {
 	}
 }
 
-func sameLock(a, b LockStatus) bool {
+func sameLock(a, b lock.Status) bool {
 	same := func(x, y lease.Lease) bool { x.Slot = y.Slot; return reflect.DeepEqual(x, y) }
 	return slices.EqualFunc(a.Holders, b.Holders, same) && slices.EqualFunc(a.Waiters, b.Waiters, same) && slices.Equal(a.Blocked, b.Blocked)
 }
@@ -308,7 +310,7 @@ func BenchmarkLockHandover(b *testing.B) {
 				bench.entry(newContend(fmt.Sprint(i), 1))
 			}
 			for b.Loop() {
-				h := bench.r.Lock("ns", "job", 0).Holders[0]
+				h := bench.r.Locks().Status("ns", "job", 0).Holders[0]
 				bench.entry(&Leave{NS: "ns", ID: h.ID, Epoch: h.Epoch}, &Contend{Grant: Grant{NS: "ns", ID: h.ID, TTL: h.TTL}})
 			}
 		})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -19,7 +20,7 @@ func fillMail(t testing.TB, r *Replica, mailboxes, n, size int) {
 			var e Entry
 			for j := range min(1000, n-i) {
 				e.Commands = append(e.Commands, &Send{
-					NS: "ns", ID: fmt.Sprint("box-", box), Message: messageID(i + j), TTL: 3_600_000, Body: Body{From: "billing", Data: body},
+					NS: "ns", ID: fmt.Sprint("box-", box), Message: messageID(i + j), TTL: 3_600_000, Body: mail.Body{From: "billing", Data: body},
 				})
 			}
 			out := r.Apply(Position{Index: r.Index() + 1, Term: 1}, &e, 0)
@@ -106,11 +107,11 @@ func mailboxes(b *testing.B, f func(b *testing.B, l *loaded, sends, acks []Comma
 
 // renumber gives a round of messages, and their acknowledgements, new ids.
 func renumber(sends, acks []Command, i int) {
-	body := Body{From: "billing", Data: make([]byte, 200)}
+	body := mail.Body{From: "billing", Data: make([]byte, 200)}
 	for j := range sends {
 		id := messageID(1_000_000 + i + j)
 		sends[j] = &Send{NS: "ns", ID: "box-0", Message: id, TTL: 3_600_000, Body: body}
-		acks[j] = &Ack{NS: "ns", ID: "box-0", Messages: []MessageID{id}}
+		acks[j] = &Ack{NS: "ns", ID: "box-0", Messages: []mail.MessageID{id}}
 	}
 }
 
@@ -120,7 +121,7 @@ func BenchmarkReadMessages(b *testing.B) {
 	fillMail(b, r, 1, 10_000, 200)
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
-		if page := r.Messages("ns", "box-0", uint64(i%9900), 100, 0); len(page.Messages) != 100 {
+		if page := r.Mail().Messages("ns", "box-0", uint64(i%9900), 100, 0); len(page.Messages) != 100 {
 			b.Fatalf("%d messages", len(page.Messages))
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -12,9 +12,9 @@ import (
 // long as the message or its tombstone is kept, has no effect.
 type Send struct {
 	NS, ID  string // of the mailbox
-	Message MessageID
+	Message mail.MessageID
 	TTL     uint64 // milliseconds of cluster time
-	Body    Body
+	Body    mail.Body
 	// Sender is charged for the message: SenderToken or another prefix, and a name. It needs
 	// SenderRules, and may be empty.
 	Sender string
@@ -23,7 +23,7 @@ type Send struct {
 	Strict bool
 	// After, unless it is zero, refuses the message with NoMessage if the mailbox does not know that
 	// earlier one. So a sender can have several messages in flight, and keep their order. It needs StrictRules.
-	After MessageID
+	After mail.MessageID
 }
 
 func (c *Send) rules() uint32 { return messageRules(0, c.Sender, c.Strict, c.After) }
@@ -38,8 +38,8 @@ func (c *Send) encode(dst []byte) []byte {
 }
 
 // messageRules returns the rules level of a message that needs the given one without its options.
-func messageRules(level uint32, sender string, strict bool, after MessageID) uint32 {
-	if strict || after != (MessageID{}) {
+func messageRules(level uint32, sender string, strict bool, after mail.MessageID) uint32 {
+	if strict || after != (mail.MessageID{}) {
 		return core.StrictRules
 	}
 	return rulesWithSender(level, sender)
@@ -53,8 +53,8 @@ const (
 )
 
 // appendContent appends the fields of a message that its sender sets.
-func appendContent(dst []byte, b *Body, strict bool, after MessageID) []byte {
-	hasAfter := after != MessageID{}
+func appendContent(dst []byte, b *mail.Body, strict bool, after mail.MessageID) []byte {
+	hasAfter := after != mail.MessageID{}
 	dst = append(record.AppendString(dst, b.From), record.Bit(b.Binary, contentBinary)|record.Bit(strict, contentStrict)|record.Bit(hasAfter, contentAfter))
 	if hasAfter {
 		dst = append(dst, after[:]...)
@@ -63,15 +63,15 @@ func appendContent(dst []byte, b *Body, strict bool, after MessageID) []byte {
 }
 
 // content reads what appendContent has appended. Data aliases the input.
-func (r *reader) content() (_ Body, strict bool, after MessageID) {
+func (r *reader) content() (_ mail.Body, strict bool, after mail.MessageID) {
 	from := r.Text()
 	flags := r.Flags(contentBinary | contentStrict | contentAfter)
 	if flags&contentAfter != 0 {
-		if after = r.messageID(); after == (MessageID{}) {
+		if after = r.messageID(); after == (mail.MessageID{}) {
 			r.Fail()
 		}
 	}
-	return Body{From: from, Binary: flags&contentBinary != 0, Data: r.Bytes()}, flags&contentStrict != 0, after
+	return mail.Body{From: from, Binary: flags&contentBinary != 0, Data: r.Bytes()}, flags&contentStrict != 0, after
 }
 
 func (*Send) decode(r *reader, kind commandKind) Command {
@@ -81,7 +81,7 @@ func (*Send) decode(r *reader, kind commandKind) Command {
 }
 
 func (c *Send) apply(s *State) Result {
-	p := mail.Post{NS: c.NS, Message: mail.MessageID(c.Message), TTL: c.TTL, Body: mail.Body(c.Body), Sender: c.Sender, Strict: c.Strict, After: mail.MessageID(c.After)}
+	p := mail.Post{NS: c.NS, Message: c.Message, TTL: c.TTL, Body: c.Body, Sender: c.Sender, Strict: c.Strict, After: c.After}
 	return newMailResult(s.mail.Send(&p, c.ID))
 }
 
@@ -91,12 +91,12 @@ type Ack struct {
 	NS, ID   string
 	Epoch    uint64 // 0: do not check who holds the id
 	UpTo     uint64
-	Messages []MessageID
+	Messages []mail.MessageID
 }
 
 func (*Ack) rules() uint32  { return 0 }
 func (*Ack) effect() effect { return changesRecords }
-func (c *Ack) size() int    { return namedSize(c.NS, c.ID) + len(MessageID{})*len(c.Messages) }
+func (c *Ack) size() int    { return namedSize(c.NS, c.ID) + len(mail.MessageID{})*len(c.Messages) }
 
 func (c *Ack) encode(dst []byte) []byte {
 	dst = binary.AppendUvarint(record.AppendString(record.AppendString(kindAck.append(dst), c.NS), c.ID), c.Epoch)
@@ -111,7 +111,7 @@ func (c *Ack) apply(s *State) Result {
 	if r, refused := s.checkEpoch(c.NS, c.ID, c.Epoch); refused {
 		return r
 	}
-	return newMailResult(s.mail.Ack(c.NS, c.ID, c.UpTo, fromMessageIDs(c.Messages)))
+	return newMailResult(s.mail.Ack(c.NS, c.ID, c.UpTo, c.Messages))
 }
 
 // checkEpoch refuses a request whose epoch does not hold the id, because the epoch has ended
@@ -149,7 +149,7 @@ func (s *State) checkEpoch(ns, id string, epoch uint64) (Result, bool) {
 // Redeliver takes no revision. The codes are OK and RulesTooOld.
 type Redeliver struct {
 	NS, ID     string // of the mailbox
-	Deliveries []Delivery
+	Deliveries []mail.Delivery
 }
 
 func (*Redeliver) rules() uint32  { return core.RedeliveryRules }
@@ -167,23 +167,16 @@ func (c *Redeliver) encode(dst []byte) []byte {
 func (*Redeliver) decode(r *reader, _ commandKind) Command {
 	c := &Redeliver{NS: r.Text(), ID: r.Text()}
 	for n := r.Count(2); n > 0 && !r.Failed(); n-- {
-		c.Deliveries = append(c.Deliveries, Delivery{r.Uvarint(), r.Uvarint32()})
+		c.Deliveries = append(c.Deliveries, mail.Delivery{Offset: r.Uvarint(), Attempts: r.Uvarint32()})
 	}
 	return c
 }
 
 func (c *Redeliver) apply(s *State) Result {
 	for _, d := range c.Deliveries {
-		s.mail.Redeliver(c.NS, c.ID, mail.Delivery(d))
+		s.mail.Redeliver(c.NS, c.ID, d)
 	}
 	return s.unchangedResult(core.OK)
-}
-
-// Delivery identifies a message as a reader saw it. It matches nothing once the message was
-// nacked again or requeued, so a late Redeliver is harmless.
-type Delivery struct {
-	Offset   uint64
-	Attempts uint32
 }
 
 // deliverySize bounds the size of an encoded Delivery, in bytes.
@@ -191,11 +184,11 @@ const deliverySize = 16
 
 // Redelivery returns the command to commit when these messages are handed to a reader, or nil
 // if none is needed.
-func (s *State) Redelivery(ns, id string, messages []Message) *Redeliver {
-	var deliveries []Delivery
+func (s *State) Redelivery(ns, id string, messages []mail.Message) *Redeliver {
+	var deliveries []mail.Delivery
 	for i := range messages {
-		d := Delivery{messages[i].Offset, messages[i].Attempts}
-		if s.mail.Awaits(ns, id, mail.Delivery(d)) {
+		d := mail.Delivery{Offset: messages[i].Offset, Attempts: messages[i].Attempts}
+		if s.mail.Awaits(ns, id, d) {
 			deliveries = append(deliveries, d)
 		}
 	}
@@ -208,8 +201,7 @@ func (s *State) Redelivery(ns, id string, messages []Message) *Redeliver {
 func newMailResult(r mail.Result) Result {
 	result := Result{Code: r.Code, Revision: r.Revision}
 	if r.Accepted() {
-		result.Mail = &MailResult{Acked: r.Acked, Nacked: r.Nacked, Dead: r.Dead, Pending: r.Pending}
-		result.Mail.Message.set(&r.Message)
+		result.Mail = new(r.Effect)
 	}
 	return result
 }

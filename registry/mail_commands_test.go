@@ -8,15 +8,16 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
-func messageID(n int) (id MessageID) {
+func messageID(n int) (id mail.MessageID) {
 	binary.BigEndian.PutUint64(id[8:], uint64(n))
 	return id
 }
 
-func messageIDs(numbers ...int) []MessageID {
-	var ids []MessageID
+func messageIDs(numbers ...int) []mail.MessageID {
+	var ids []mail.MessageID
 	for _, n := range numbers {
 		ids = append(ids, messageID(n))
 	}
@@ -26,11 +27,11 @@ func messageIDs(numbers ...int) []MessageID {
 // newSend returns a Send of message n to the mailbox "m", with 10 bytes and a TTL of an
 // hour.
 func newSend(n int) *Send {
-	return &Send{NS: "ns", ID: "m", Message: messageID(n), TTL: 3_600_000, Body: Body{From: "x", Data: []byte("0123456789")}}
+	return &Send{NS: "ns", ID: "m", Message: messageID(n), TTL: 3_600_000, Body: mail.Body{From: "x", Data: []byte("0123456789")}}
 }
 
 // send applies a Send, which must succeed.
-func (b *bench) send(c *Send) Message {
+func (b *bench) send(c *Send) mail.Message {
 	b.t.Helper()
 	r, _ := b.applyOne(c)
 	if r.Code != core.OK {
@@ -47,13 +48,13 @@ func (b *bench) sendMany(n int) {
 	}
 }
 
-func (b *bench) limits(l MailLimits) {
+func (b *bench) limits(l mail.Limits) {
 	b.t.Helper()
 	b.applyOne(&Serve{Term: b.at.Term, ClusterID: "c", Retention: Retention{Mail: l}})
 }
 
 // nack nacks messages, and fails the test if that has no effect on any of them.
-func (b *bench) nack(numbers ...int) MailResult {
+func (b *bench) nack(numbers ...int) mail.Effect {
 	b.t.Helper()
 	r, _ := b.applyOne(&Nack{NS: "ns", ID: "m", Messages: messageIDs(numbers...), Reason: "busy"})
 	if r.Code != core.OK {
@@ -70,7 +71,7 @@ func (b *bench) ack(numbers ...int) {
 }
 
 func (b *bench) state(n int) string {
-	m, ok := b.r.Message("ns", "m", messageID(n))
+	m, ok := b.r.Mail().Message("ns", "m", messageID(n))
 	if !ok {
 		return "unknown"
 	}
@@ -80,7 +81,7 @@ func (b *bench) state(n int) string {
 // offsets reads up to ten messages after an offset, at the cluster time.
 func (b *bench) offsets(after uint64) []uint64 {
 	var list []uint64
-	for _, m := range b.r.Messages("ns", "m", after, 10, b.r.core.ClusterMS).Messages {
+	for _, m := range b.r.Mail().Messages("ns", "m", after, 10, b.r.core.ClusterMS).Messages {
 		list = append(list, m.Offset)
 	}
 	return list
@@ -97,7 +98,7 @@ func TestSend(t *testing.T) {
 	b := newBench(t)
 	out := b.entry(newSend(1), newSend(2))
 	for i, r := range out.Results {
-		want := Message{ID: messageID(i + 1), Offset: uint64(i) + 1, State: MessagePending, Size: 10, Key: newBodyKey(1, uint64(i)+1)}
+		want := mail.Message{ID: messageID(i + 1), Offset: uint64(i) + 1, State: mail.MessagePending, Size: 10, Key: newBodyKey(1, uint64(i)+1)}
 		if r.Code != core.OK || r.Revision != uint64(i)+1 || r.Mail.Message != want || r.Mail.Pending != i+1 {
 			t.Errorf("send %d: %+v, %+v", i+1, r, r.Mail)
 		}
@@ -105,7 +106,7 @@ func TestSend(t *testing.T) {
 	if !slices.Equal(out.Mail, []core.Identity{{NS: "ns", ID: "m"}}) || len(out.Events) != 0 || out.Revision != 2 {
 		t.Errorf("outcome %+v", out)
 	}
-	box := b.r.Mailbox("ns", "m", b.r.core.ClusterMS+5)
+	box := b.r.Mail().Mailbox("ns", "m", b.r.core.ClusterMS+5)
 	if box.Pending != 2 || box.Bytes != 20 || box.Last != 2 || box.Revision != 2 || box.OldestAgeMS != 5 || box.Oldest.Offset != 1 {
 		t.Errorf("mailbox %+v", box)
 	}
@@ -116,16 +117,16 @@ func TestSendAgainHasOneEffect(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		then  Command
-		state MessageState
+		state mail.MessageState
 	}{
-		{"while it waits", &Check{}, MessagePending},
-		{"acknowledged", &Ack{NS: "ns", ID: "m", UpTo: 1}, MessageAcked},
-		{"a dead letter", &Nack{NS: "ns", ID: "m", Messages: messageIDs(1)}, MessageDead},
-		{"expired", nil, MessageExpired},
+		{"while it waits", &Check{}, mail.MessagePending},
+		{"acknowledged", &Ack{NS: "ns", ID: "m", UpTo: 1}, mail.MessageAcked},
+		{"a dead letter", &Nack{NS: "ns", ID: "m", Messages: messageIDs(1)}, mail.MessageDead},
+		{"expired", nil, mail.MessageExpired},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			b := newBench(t)
-			b.limits(MailLimits{MaxAttempts: 1})
+			b.limits(mail.Limits{MaxAttempts: 1})
 			b.send(newSend(1))
 			if tt.then != nil {
 				b.applyOne(tt.then)
@@ -157,19 +158,19 @@ func TestMailboxesAreBounded(t *testing.T) {
 	other.ID = "other"
 	for _, tt := range []struct {
 		name   string
-		limits MailLimits
+		limits mail.Limits
 		send   *Send
 		want   core.Code
 	}{
-		{"room", MailLimits{}, newSend(9), core.OK},
-		{"as many messages as may wait", MailLimits{Messages: 3}, newSend(9), core.MailboxFull},
-		{"in another mailbox", MailLimits{Messages: 3}, other, core.OK},
-		{"one more byte than may wait", MailLimits{Bytes: 39}, newSend(9), core.MailboxFull},
-		{"the last byte that may wait", MailLimits{Bytes: 40}, newSend(9), core.OK},
-		{"larger than any mailbox", MailLimits{Bytes: 30}, large, core.MailboxFull},
-		{"more than all may hold", MailLimits{TotalBytes: 4*(10+messageOverhead) - 1}, other, core.MailboxFull},
-		{"what all may hold", MailLimits{TotalBytes: 4 * (10 + messageOverhead)}, other, core.OK},
-		{"again, though it is full", MailLimits{Messages: 3}, newSend(1), core.Duplicate},
+		{"room", mail.Limits{}, newSend(9), core.OK},
+		{"as many messages as may wait", mail.Limits{Messages: 3}, newSend(9), core.MailboxFull},
+		{"in another mailbox", mail.Limits{Messages: 3}, other, core.OK},
+		{"one more byte than may wait", mail.Limits{Bytes: 39}, newSend(9), core.MailboxFull},
+		{"the last byte that may wait", mail.Limits{Bytes: 40}, newSend(9), core.OK},
+		{"larger than any mailbox", mail.Limits{Bytes: 30}, large, core.MailboxFull},
+		{"more than all may hold", mail.Limits{TotalBytes: 4*(10+messageOverhead) - 1}, other, core.MailboxFull},
+		{"what all may hold", mail.Limits{TotalBytes: 4 * (10 + messageOverhead)}, other, core.OK},
+		{"again, though it is full", mail.Limits{Messages: 3}, newSend(1), core.Duplicate},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			b := newBench(t)
@@ -266,15 +267,15 @@ func TestOnlyTheHolderAcksWithAnEpoch(t *testing.T) {
 
 func TestNackComesAgainLater(t *testing.T) {
 	b := newBench(t)
-	b.limits(MailLimits{MaxAttempts: 100})
+	b.limits(mail.Limits{MaxAttempts: 100})
 	b.sendMany(3)
 	for i, want := range []uint64{200, 400, 800, 1600, 3200, 6400, 12_800, 25_600, 30_000, 30_000} {
 		out := b.entry(&Nack{NS: "ns", ID: "m", Messages: messageIDs(2), Attempt: uint32(i) + 1})
 		if r := out.Results[0]; r.Code != core.OK || r.Mail.Nacked != 1 || r.Mail.Dead != 0 || r.Mail.Pending != 3 || len(out.Mail) != 1 {
 			t.Fatalf("nack %d: %+v, %+v", i+1, r, r.Mail)
 		}
-		early := b.r.Messages("ns", "m", 3, 10, b.r.core.ClusterMS)
-		again := b.r.Messages("ns", "m", 3, 10, b.r.core.ClusterMS+want)
+		early := b.r.Mail().Messages("ns", "m", 3, 10, b.r.core.ClusterMS)
+		again := b.r.Mail().Messages("ns", "m", 3, 10, b.r.core.ClusterMS+want)
 		if len(early.Messages) != 0 || early.DueMS != want || early.Next != 3 {
 			t.Errorf("right after nack %d: %+v", i+1, early)
 		}
@@ -326,11 +327,11 @@ func TestDeadLetters(t *testing.T) {
 	if r := b.nack(2, 3); r.Dead != 1 || r.Nacked != 2 || r.Pending != 2 {
 		t.Errorf("the fifth nack: %+v", r)
 	}
-	dead := b.r.DeadLetters("ns", "m", 0, 10)
+	dead := b.r.Mail().DeadLetters("ns", "m", 0, 10)
 	if len(dead) != 1 || dead[0].ID != messageID(2) || dead[0].Attempts != 5 || b.state(2) != "dead" {
 		t.Errorf("dead letters %+v", dead)
 	}
-	if box := b.r.Mailbox("ns", "m", 0); box.Dead != 1 || box.DeadBytes != 10 || box.Bytes != 20 {
+	if box := b.r.Mail().Mailbox("ns", "m", 0); box.Dead != 1 || box.DeadBytes != 10 || box.Bytes != 20 {
 		t.Errorf("mailbox %+v", box)
 	}
 	b.ack(2)
@@ -339,13 +340,13 @@ func TestDeadLetters(t *testing.T) {
 	}
 	out := b.entry(&Requeue{"ns", "m", messageID(2)})
 	m := out.Results[0].Mail.Message
-	if m.Offset != 4 || m.Attempts != 0 || m.State != MessagePending || m.Key != dead[0].Key || len(out.Mail) != 1 {
+	if m.Offset != 4 || m.Attempts != 0 || m.State != mail.MessagePending || m.Key != dead[0].Key || len(out.Mail) != 1 {
 		t.Errorf("queued again: %+v", out.Results[0].Mail)
 	}
 	if r, _ := b.applyOne(&Requeue{"ns", "m", messageID(2)}); r.Code != core.NoMessage {
 		t.Errorf("again: %+v", r)
 	}
-	page := b.r.Messages("ns", "m", 1, 10, b.r.core.ClusterMS+1000)
+	page := b.r.Mail().Messages("ns", "m", 1, 10, b.r.core.ClusterMS+1000)
 	if len(page.Messages) != 2 || page.Next != 4 || page.Gap != nil {
 		t.Errorf("page %+v", page)
 	}
@@ -354,7 +355,7 @@ func TestDeadLetters(t *testing.T) {
 
 func TestRequeueIsRefused(t *testing.T) {
 	b := newBench(t)
-	b.limits(MailLimits{MaxAttempts: 1, Messages: 2})
+	b.limits(mail.Limits{MaxAttempts: 1, Messages: 2})
 	b.sendMany(2)
 	b.nack(1)
 	b.send(newSend(3))

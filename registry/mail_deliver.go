@@ -4,21 +4,8 @@ import (
 	"encoding/binary"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
-)
-
-// The limits of Deliver.
-const (
-	// MaxWaiting is how many messages may wait for one owner, unless MailLimits.Messages is lower.
-	MaxWaiting = mail.MaxWaiting
-	// SenderShare is the part of an owner's messages and bytes that one Body.From may use: a
-	// tenth. A message without a sender is exempt.
-	SenderShare = mail.SenderShare
-	// MaxRecipients is how many owners, and leases without an owner, a service may have.
-	MaxRecipients = 1000
-	// MaxRecipientLeases is how many leases a service may have. It bounds the scan.
-	MaxRecipientLeases = 10_000
 )
 
 // Deliver copies a message into the mailboxes of an owner's devices, or of a service's members.
@@ -38,19 +25,13 @@ type Deliver struct {
 	NS      string
 	Owner   string // the recipient; if it is empty, Service is
 	Service string
-	Message MessageID
+	Message mail.MessageID
 	TTL     uint64 // milliseconds of cluster time
-	Body    Body
+	Body    mail.Body
 	Sender  string // is charged for the original and each copy; see Send.Sender
 	// Strict applies Send.Strict to each copy. An owner's original expires once a copy is dead or expired.
 	Strict bool
-	After  MessageID // an earlier message to the same owner or service; see Send.After
-}
-
-// Fanout is the result of a Deliver.
-type Fanout struct {
-	Recipients int // mailboxes of live leases that have the message id
-	Skipped    int // mailboxes that were full
+	After  mail.MessageID // an earlier message to the same owner or service; see Send.After
 }
 
 func (c *Deliver) rules() uint32 {
@@ -78,11 +59,11 @@ func (*Deliver) decode(r *reader, kind commandKind) Command {
 }
 
 func (c *Deliver) apply(s *State) Result {
-	p := mail.Post{NS: c.NS, Message: mail.MessageID(c.Message), TTL: c.TTL, Body: mail.Body(c.Body), Sender: c.Sender, Strict: c.Strict, After: mail.MessageID(c.After)}
+	p := mail.Post{NS: c.NS, Message: c.Message, TTL: c.TTL, Body: c.Body, Sender: c.Sender, Strict: c.Strict, After: c.After}
 	done, r := s.mail.Deliver(&p, c.Owner, c.Service)
 	result := Result{Code: r.Code, Revision: r.Revision}
 	if r.Accepted() {
-		result.Fanout = new(Fanout(done))
+		result.Fanout = new(done)
 	}
 	return result
 }

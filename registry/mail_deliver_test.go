@@ -8,6 +8,8 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -25,7 +27,7 @@ func deviceGrant(id, owner string) *Grant {
 }
 
 func toOwner(owner string, n int) *Deliver {
-	return &Deliver{NS: "ns", Owner: owner, Message: messageID(n), TTL: 3_600_000, Body: Body{Data: []byte("0123456789")}}
+	return &Deliver{NS: "ns", Owner: owner, Message: messageID(n), TTL: 3_600_000, Body: mail.Body{Data: []byte("0123456789")}}
 }
 
 func toRoom(n int) *Deliver {
@@ -51,7 +53,7 @@ func (b ownerMail) expect(want core.Code, c Command) Result {
 func (b ownerMail) deliver(c *Deliver, recipients, skipped int) Result {
 	b.t.Helper()
 	r := b.expect(core.OK, c)
-	if want := (Fanout{recipients, skipped}); *r.Fanout != want {
+	if want := (mail.Fanout{Recipients: recipients, Skipped: skipped}); *r.Fanout != want {
 		b.t.Fatalf("%+v, want %+v", *r.Fanout, want)
 	}
 	return r
@@ -70,8 +72,8 @@ func (b ownerMail) acknowledge(id string, numbers ...int) {
 // shows checks which messages the reader of a mailbox gets.
 func (b ownerMail) shows(id string, want ...int) {
 	b.t.Helper()
-	var got []MessageID
-	for _, m := range b.r.Messages("ns", id, 0, 100, b.r.core.ClusterMS).Messages {
+	var got []mail.MessageID
+	for _, m := range b.r.Mail().Messages("ns", id, 0, 100, b.r.core.ClusterMS).Messages {
 		got = append(got, m.ID)
 	}
 	if !slices.Equal(got, messageIDs(want...)) {
@@ -81,7 +83,7 @@ func (b ownerMail) shows(id string, want ...int) {
 
 func (b ownerMail) waits(owner string, want int) {
 	b.t.Helper()
-	if got := b.r.Waiting("ns", owner); got != want {
+	if got := b.r.Mail().Waiting("ns", owner); got != want {
 		b.t.Fatalf("%d messages wait for %s, want %d", got, owner, want)
 	}
 }
@@ -98,7 +100,7 @@ func TestDeliverReachesEveryDeviceWithOneBody(t *testing.T) {
 	if len(bodies) != 1 {
 		t.Fatalf("%d bodies", len(bodies))
 	}
-	if body, err := DecodeBody(bodies[0]); err != nil || body.Owner != "ann" || body.Service != "" {
+	if body, err := mail.DecodeBody(bodies[0]); err != nil || body.Owner != "ann" || body.Service != "" {
 		t.Errorf("body %+v, %v", body, err)
 	}
 
@@ -131,8 +133,8 @@ func TestMessagesWaitForTheNextDevice(t *testing.T) {
 	b.entry()
 	b.shows("next", 2, 1) // a late copy expires with its original
 	b.waits("ann", 2)
-	if found, _, _ := b.r.ScanMailboxes(0, 0, nil); len(found) != 2 || b.r.WaitingIn("ns") != 2 {
-		t.Errorf("listed %+v, %d wait", found, b.r.WaitingIn("ns"))
+	if found, _, _ := b.r.Mail().ScanMailboxes(0, 0, nil); len(found) != 2 || b.r.Mail().WaitingIn("ns") != 2 {
+		t.Errorf("listed %+v, %d wait", found, b.r.Mail().WaitingIn("ns"))
 	}
 }
 
@@ -158,7 +160,7 @@ func TestCopiesEndWithTheirLease(t *testing.T) {
 			b.check()
 			b.shows("m", test.want...)
 			b.waits("ann", 1)
-			if box := b.r.Mailbox("ns", "m", 0); box.Pending != len(test.want) || box.Tombstones != 0 {
+			if box := b.r.Mail().Mailbox("ns", "m", 0); box.Pending != len(test.want) || box.Tombstones != 0 {
 				t.Errorf("left behind: %+v", box)
 			}
 		})
@@ -187,7 +189,7 @@ func TestRetriedDeliverGetsTheFirstResult(t *testing.T) {
 
 func TestRoomReachesEachMailboxOnce(t *testing.T) {
 	b := newOwnerMail(t)
-	b.limits(MailLimits{Messages: 1})
+	b.limits(mail.Limits{Messages: 1})
 	b.deliver(toRoom(9), 0, 0)
 	tab := b.expect(core.OK, deviceGrant("tab", "ann"))
 	b.join("tab.1", tab)
@@ -206,7 +208,7 @@ func TestRoomReachesEachMailboxOnce(t *testing.T) {
 
 func TestFullDeviceGetsWhatWaitsOnceItAcknowledges(t *testing.T) {
 	b := newOwnerMail(t)
-	b.limits(MailLimits{Messages: 2})
+	b.limits(mail.Limits{Messages: 2})
 	b.join("tab.1", b.expect(core.OK, deviceGrant("tab", "ann")))
 	b.deliver(toRoom(1), 1, 0)
 	b.deliver(toRoom(2), 1, 0)
@@ -226,30 +228,30 @@ func (b ownerMail) fillRoom(n int, ownerOf func(i int) string) {
 
 func TestLargeRoomIsRefusedWholly(t *testing.T) {
 	b := newOwnerMail(t)
-	b.fillRoom(MaxRecipients, func(i int) string { return fmt.Sprint(i) })
+	b.fillRoom(mail.MaxRecipients, func(i int) string { return fmt.Sprint(i) })
 	b.fillRoom(1, func(int) string { return "0" })
-	b.deliver(toRoom(1), MaxRecipients+1, 0)
+	b.deliver(toRoom(1), mail.MaxRecipients+1, 0)
 	b.fillRoom(1, func(int) string { return "" })
 	b.expect(core.TooManyRecipients, toRoom(2))
 	b.shows("m0", 1)
 
 	b = newOwnerMail(t)
-	b.fillRoom(MaxRecipientLeases+1, func(i int) string { return fmt.Sprint(i % 20) })
+	b.fillRoom(mail.MaxRecipientLeases+1, func(i int) string { return fmt.Sprint(i % 20) })
 	b.expect(core.TooManyRecipients, toRoom(1))
 }
 
 func TestEntryRefusesTooManyCopies(t *testing.T) {
 	b := newOwnerMail(t)
-	b.fillRoom(MaxRecipients, func(int) string { return "" })
+	b.fillRoom(mail.MaxRecipients, func(int) string { return "" })
 	var sends []Command
-	for i := range deliverSteps/MaxRecipients + 1 {
+	for i := range deliverSteps/mail.MaxRecipients + 1 {
 		sends = append(sends, toRoom(i))
 	}
 	last := len(sends) - 1
 	if results := b.entry(sends...).Results; results[last-1].Code != core.OK || results[last].Code != core.Busy {
 		t.Errorf("the last codes are %d and %d", results[last-1].Code, results[last].Code)
 	}
-	b.deliver(toRoom(last), MaxRecipients, 0)
+	b.deliver(toRoom(last), mail.MaxRecipients, 0)
 }
 
 func TestEntryRefusesTooManyScansThatCopyLittle(t *testing.T) {
@@ -269,33 +271,33 @@ func TestEntryRefusesTooManyScansThatCopyLittle(t *testing.T) {
 func TestOneSenderCannotFillAnOwner(t *testing.T) {
 	from := func(sender string, n, size int) *Deliver {
 		c := toOwner("ann", n)
-		c.Body = Body{From: sender, Data: make([]byte, size)}
+		c.Body = mail.Body{From: sender, Data: make([]byte, size)}
 		return c
 	}
 	b := newOwnerMail(t)
-	b.limits(MailLimits{Bytes: 1000})
-	const share = MaxWaiting / SenderShare
+	b.limits(mail.Limits{Bytes: 1000})
+	const share = mail.MaxWaiting / mail.SenderShare
 	for i := range share {
 		b.entry(from("mallory", i, 0))
 	}
 	b.expect(core.SenderFull, from("mallory", share, 0))
 	b.expect(core.OK, from("bob", share, 101)) // the first message may exceed the share of bytes
 	b.expect(core.SenderFull, from("bob", share+1, 0))
-	for i := share + 1; i < MaxWaiting; i++ {
+	for i := share + 1; i < mail.MaxWaiting; i++ {
 		b.entry(from("", i, 0))
 	}
-	b.waits("ann", MaxWaiting)
-	b.expect(core.MailboxFull, from("", MaxWaiting, 0))
+	b.waits("ann", mail.MaxWaiting)
+	b.expect(core.MailboxFull, from("", mail.MaxWaiting, 0))
 	b.expect(core.OK, deviceGrant("tab", "ann"))
 	b.acknowledge("tab", 0)
-	b.expect(core.OK, from("mallory", MaxWaiting, 0))
+	b.expect(core.OK, from("mallory", mail.MaxWaiting, 0))
 }
 
 func TestEveryCopyCountsAgainstLimits(t *testing.T) {
 	const weight = 10 + messageOverhead
 	for code, limit := range map[core.Code]Command{
-		core.OverQuota:   &SetQuotas{Quotas{MailBytes: 3 * weight}},
-		core.MailboxFull: &Serve{Term: 1, ClusterID: "c", Retention: Retention{Mail: MailLimits{TotalBytes: 3 * (weight + mailboxOverhead)}}},
+		core.OverQuota:   &SetQuotas{policy.Quotas{MailBytes: 3 * weight}},
+		core.MailboxFull: &Serve{Term: 1, ClusterID: "c", Retention: Retention{Mail: mail.Limits{TotalBytes: 3 * (weight + mailboxOverhead)}}},
 	} {
 		b := newOwnerMail(t)
 		b.expect(core.OK, limit)
@@ -340,10 +342,10 @@ func TestCatchingUpTakesSteps(t *testing.T) {
 
 	b.expect(core.OK, new(batch("bob")))
 	b.shows("d19")
-	b.expect(core.OK, &Ack{NS: "ns", ID: "d19", UpTo: b.r.LastOffset("ns", "d19")})
+	b.expect(core.OK, &Ack{NS: "ns", ID: "d19", UpTo: b.r.Mail().LastOffset("ns", "d19")})
 	b.waits("ann", 2) // Bob has not acknowledged Ann's mail
 	drain()
-	if n := b.r.Undelivered(); n != 2 {
+	if n := b.r.Mail().Undelivered(); n != 2 {
 		t.Errorf("%d messages are left", n)
 	}
 
@@ -356,16 +358,16 @@ func TestCatchingUpTakesSteps(t *testing.T) {
 // membership. The acks and the flush happen while the timer is stopped.
 func BenchmarkDeliverToRoom(b *testing.B) {
 	room := newOwnerMail(b)
-	for i := range MaxRecipients {
+	for i := range mail.MaxRecipients {
 		room.join(fmt.Sprint("member", i), room.entry(deviceGrant(fmt.Sprint("d", i), fmt.Sprint(i))).Results[0])
 	}
 	l := &loaded{Replica: room.r}
-	acks := make([]Command, MaxRecipients)
+	acks := make([]Command, mail.MaxRecipients)
 	b.ReportAllocs()
 	for n := 0; b.Loop(); n++ {
 		c := toRoom(n)
 		c.Body.Data = make([]byte, 200)
-		if r := l.apply(c).Results[0]; r.Code != core.OK || r.Fanout.Recipients != MaxRecipients {
+		if r := l.apply(c).Results[0]; r.Code != core.OK || r.Fanout.Recipients != mail.MaxRecipients {
 			b.Fatalf("%+v", r)
 		}
 		b.StopTimer()
@@ -376,5 +378,5 @@ func BenchmarkDeliverToRoom(b *testing.B) {
 		l.flush()
 		b.StartTimer()
 	}
-	reportPerItem(b, MaxRecipients, "copy")
+	reportPerItem(b, mail.MaxRecipients, "copy")
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 func TestMessagesExpire(t *testing.T) {
@@ -20,8 +21,8 @@ func TestMessagesExpire(t *testing.T) {
 	if b.state(4) != "expired" || b.r.Revision() != before+1 {
 		t.Errorf("it is %s at revision %d", b.state(4), b.r.Revision())
 	}
-	page := b.r.Messages("ns", "m", 0, 10, 0)
-	if len(page.Messages) != 4 || page.Next != 5 || !reflect.DeepEqual(page.Gap, &Gap{4, 4}) {
+	page := b.r.Mail().Messages("ns", "m", 0, 10, 0)
+	if len(page.Messages) != 4 || page.Next != 5 || !reflect.DeepEqual(page.Gap, &mail.Gap{From: 4, To: 4}) {
 		t.Errorf("page %+v, gap %v", page, page.Gap)
 	}
 	b.ack(1)
@@ -45,27 +46,27 @@ func TestGapIsSeenUpToWhatWasRead(t *testing.T) {
 	for _, tt := range []struct {
 		after uint64
 		limit int
-		want  *Gap
+		want  *mail.Gap
 	}{
-		{0, 100, &Gap{2, 8}},
-		{2, 100, &Gap{5, 8}},
-		{5, 100, &Gap{8, 8}},
+		{0, 100, &mail.Gap{From: 2, To: 8}},
+		{2, 100, &mail.Gap{From: 5, To: 8}},
+		{5, 100, &mail.Gap{From: 8, To: 8}},
 		{8, 100, nil},
 		{0, 1, nil},
-		{0, 2, &Gap{2, 2}},
-		{0, 4, &Gap{2, 5}},
-		{0, 5, &Gap{2, 8}},
+		{0, 2, &mail.Gap{From: 2, To: 2}},
+		{0, 4, &mail.Gap{From: 2, To: 5}},
+		{0, 5, &mail.Gap{From: 2, To: 8}},
 	} {
-		if page := b.r.Messages("ns", "m", tt.after, tt.limit, b.r.core.ClusterMS); !reflect.DeepEqual(page.Gap, tt.want) {
+		if page := b.r.Mail().Messages("ns", "m", tt.after, tt.limit, b.r.core.ClusterMS); !reflect.DeepEqual(page.Gap, tt.want) {
 			t.Errorf("%d after %d: gap %v, want %v", tt.limit, tt.after, page.Gap, tt.want)
 		}
 	}
-	b.limits(MailLimits{TombstoneMS: 1})
+	b.limits(mail.Limits{TombstoneMS: 1})
 	b.entry()
 	if b.state(8) != "unknown" {
 		t.Fatal("tombstones are left")
 	}
-	if page := b.r.Messages("ns", "m", 2, 10, b.r.core.ClusterMS); !reflect.DeepEqual(page.Gap, &Gap{3, 8}) {
+	if page := b.r.Mail().Messages("ns", "m", 2, 10, b.r.core.ClusterMS); !reflect.DeepEqual(page.Gap, &mail.Gap{From: 3, To: 8}) {
 		t.Errorf("with the tombstones forgotten: gap %v", page.Gap)
 	}
 	b.check()
@@ -73,7 +74,7 @@ func TestGapIsSeenUpToWhatWasRead(t *testing.T) {
 
 func TestDeadLettersExpire(t *testing.T) {
 	b := newBench(t)
-	b.limits(MailLimits{MaxAttempts: 1, Dead: 2, DeadMS: 60_000})
+	b.limits(mail.Limits{MaxAttempts: 1, Dead: 2, DeadMS: 60_000})
 	b.sendMany(4)
 	b.nack(3)
 	b.nack(1)
@@ -95,7 +96,7 @@ func TestDeadLettersExpire(t *testing.T) {
 
 func TestTombstonesAreForgotten(t *testing.T) {
 	b := newBench(t)
-	b.limits(MailLimits{Tombstones: 2, TombstoneMS: 60_000})
+	b.limits(mail.Limits{Tombstones: 2, TombstoneMS: 60_000})
 	b.sendMany(4)
 	b.ack(2)
 	b.ack(1, 3)
@@ -121,12 +122,12 @@ func TestTombstonesAreForgotten(t *testing.T) {
 func TestOffsetsAreNeverGivenAgain(t *testing.T) {
 	b := newBench(t)
 	epoch := b.grant("m")
-	b.limits(MailLimits{Idle: 1, TombstoneMS: 1})
+	b.limits(mail.Limits{Idle: 1, TombstoneMS: 1})
 	b.sendMany(7)
 	b.ack(1, 2, 3, 4, 5, 6, 7)
 	b.entry()
 	b.entry()
-	if b.r.Mailbox("ns", "m", 0).Last != 7 {
+	if b.r.Mail().Mailbox("ns", "m", 0).Last != 7 {
 		t.Fatal("an idle mailbox is forgotten though there is room")
 	}
 	for _, id := range []string{"x", "y"} {
@@ -137,7 +138,7 @@ func TestOffsetsAreNeverGivenAgain(t *testing.T) {
 	}
 	b.entry()
 	b.entry()
-	if got := b.r.Mailbox("ns", "m", 0); got != (Mailbox{}) {
+	if got := b.r.Mail().Mailbox("ns", "m", 0); got != (mail.Mailbox{}) {
 		t.Fatalf("the mailbox is kept: %+v", got)
 	}
 	if r, _ := b.applyOne(&Ack{NS: "ns", ID: "m", UpTo: 7}); r.Code != core.OK {
@@ -160,15 +161,15 @@ func TestExpiryIsBounded(t *testing.T) {
 		c.TTL = 0xffff_ffff_ffff
 		b.entry(c)
 	}
-	b.limits(MailLimits{TombstoneMS: 1})
+	b.limits(mail.Limits{TombstoneMS: 1})
 	b.passTime(50 * 24 * time.Hour)
-	if left := b.r.Mailbox("ns", "m", 0).Pending; left != n-mailSteps {
+	if left := b.r.Mail().Mailbox("ns", "m", 0).Pending; left != n-mailSteps {
 		t.Errorf("%d of %d are left after one entry", left, n)
 	}
 	for range 4 {
 		b.entry()
 	}
-	if got := b.r.Mailbox("ns", "m", 0); got.Pending != 0 || got.Tombstones != 0 {
+	if got := b.r.Mail().Mailbox("ns", "m", 0); got.Pending != 0 || got.Tombstones != 0 {
 		t.Errorf("left: %+v", got)
 	}
 	b.check()
@@ -210,7 +211,7 @@ func TestClusterNow(t *testing.T) {
 	if b.state(1) != "expired" || b.r.Overdue(b.mono) {
 		t.Errorf("it is %s, overdue %v", b.state(1), b.r.Overdue(b.mono))
 	}
-	b.limits(MailLimits{TombstoneMS: 1000})
+	b.limits(mail.Limits{TombstoneMS: 1000})
 	tick(900 * time.Millisecond)
 	if b.r.Overdue(b.mono) {
 		t.Error("a tombstone is worth an entry too early")
@@ -229,7 +230,7 @@ func TestManyDieAtOnce(t *testing.T) {
 	if r, _ := b.applyOne(all); r.Mail.Dead != 3000 {
 		t.Errorf("%+v", r.Mail)
 	}
-	if dead := b.r.DeadLetters("ns", "box-0", 0, 1000); len(dead) != 100 || dead[0].Offset != 2901 {
+	if dead := b.r.Mail().DeadLetters("ns", "box-0", 0, 1000); len(dead) != 100 || dead[0].Offset != 2901 {
 		t.Errorf("%d dead letters are left: %+v", len(dead), dead[0])
 	}
 	b.check()
@@ -238,7 +239,7 @@ func TestManyDieAtOnce(t *testing.T) {
 // fillWithDying fills a mailbox with n messages. It returns the nack that makes all of them
 // dead letters, of which 100 are kept.
 func fillWithDying(t testing.TB, b *bench, n int) *Nack {
-	b.limits(MailLimits{Messages: uint32(n), MaxAttempts: 1, Dead: 100})
+	b.limits(mail.Limits{Messages: uint32(n), MaxAttempts: 1, Dead: 100})
 	fillMail(t, b.r, 1, n, 1)
 	b.at.Index = b.r.Index()
 	all := &Nack{NS: "ns", ID: "box-0"}

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -22,7 +22,7 @@ import (
 type Nack struct {
 	NS, ID   string
 	Epoch    uint64 // 0: do not check who holds the id
-	Messages []MessageID
+	Messages []mail.MessageID
 	// Attempt is the number of this nack, as its sender counts them. Only messages of
 	// which it is the next nack are changed, so that a repeated Nack has no effect. 0: all.
 	Attempt uint32
@@ -52,7 +52,7 @@ func (c *Nack) rules() uint32 {
 
 func (*Nack) effect() effect { return changesRecords }
 func (c *Nack) size() int {
-	return namedSize(c.NS, c.ID) + len(MessageID{})*len(c.Messages) + len(c.Reason)
+	return namedSize(c.NS, c.ID) + len(mail.MessageID{})*len(c.Messages) + len(c.Reason)
 }
 
 func (c *Nack) encode(dst []byte) []byte {
@@ -94,13 +94,13 @@ func (c *Nack) apply(s *State) Result {
 	}
 
 	f := mail.Failure{Attempt: c.Attempt, Reason: c.Reason, GiveUp: c.GiveUp, Unordered: c.Unordered}
-	return newMailResult(s.mail.Nack(c.NS, c.ID, fromMessageIDs(c.Messages), f))
+	return newMailResult(s.mail.Nack(c.NS, c.ID, c.Messages, f))
 }
 
 // Requeue moves a dead letter to the end of its mailbox, and counts its nacks from 0.
 type Requeue struct {
 	NS, ID  string
-	Message MessageID
+	Message mail.MessageID
 }
 
 func (*Requeue) rules() uint32  { return 0 }
@@ -116,19 +116,19 @@ func (*Requeue) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *Requeue) apply(s *State) Result {
-	return newMailResult(s.mail.Requeue(c.NS, c.ID, mail.MessageID(c.Message)))
+	return newMailResult(s.mail.Requeue(c.NS, c.ID, c.Message))
 }
 
-// Discard makes dead letters expire, and skips the other messages that it names. MailResult.Acked
+// Discard makes dead letters expire, and skips the other messages that it names. Effect.Acked
 // counts them. The codes are OK, NoMessage and RulesTooOld.
 type Discard struct {
 	NS, ID   string
-	Messages []MessageID
+	Messages []mail.MessageID
 }
 
 func (*Discard) rules() uint32  { return core.ReliableMailRules }
 func (*Discard) effect() effect { return changesRecords }
-func (c *Discard) size() int    { return namedSize(c.NS, c.ID) + len(MessageID{})*len(c.Messages) }
+func (c *Discard) size() int    { return namedSize(c.NS, c.ID) + len(mail.MessageID{})*len(c.Messages) }
 
 func (c *Discard) encode(dst []byte) []byte {
 	dst = record.AppendString(record.AppendString(kindDiscard.append(dst), c.NS), c.ID)
@@ -140,5 +140,5 @@ func (*Discard) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *Discard) apply(s *State) Result {
-	return newMailResult(s.mail.Discard(c.NS, c.ID, fromMessageIDs(c.Messages)))
+	return newMailResult(s.mail.Discard(c.NS, c.ID, c.Messages))
 }

@@ -11,18 +11,19 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 const hourMS = 3_600_000
 
-func newReliableMail(t testing.TB, limits MailLimits) ownerMail {
+func newReliableMail(t testing.TB, limits mail.Limits) ownerMail {
 	b := ownerMail{newBench(t)}
 	b.entry(&SetRules{Level: core.ReliableMailRules}, &Serve{Term: 1, Retention: Retention{Mail: limits}})
 	return b
 }
 
 func toID(id string, n int) *Send {
-	return &Send{NS: "ns", ID: id, Message: messageID(n), TTL: hourMS, Body: Body{Data: []byte("0123456789")}}
+	return &Send{NS: "ns", ID: id, Message: messageID(n), TTL: hourMS, Body: mail.Body{Data: []byte("0123456789")}}
 }
 
 func nackOf(id string, numbers ...int) *Nack {
@@ -60,8 +61,8 @@ func (b ownerMail) stop(id string) {
 
 func (b ownerMail) hasDead(id string, want ...int) {
 	b.t.Helper()
-	var got []MessageID
-	for _, m := range b.r.DeadLetters("ns", id, 0, 100) {
+	var got []mail.MessageID
+	for _, m := range b.r.Mail().DeadLetters("ns", id, 0, 100) {
 		got = append(got, m.ID)
 	}
 	if !slices.Equal(got, messageIDs(want...)) {
@@ -69,21 +70,21 @@ func (b ownerMail) hasDead(id string, want ...int) {
 	}
 }
 
-func (b ownerMail) troubles() (all []MailTrouble) {
+func (b ownerMail) troubles() (all []mail.Trouble) {
 	for at, more := 0, true; more; {
-		all, at, more = b.r.ScanMailTroubles(at, b.mono, all)
+		all, at, more = b.r.Mail().ScanTroubles(at, b.r.ClusterNow(b.mono), all)
 	}
 	return all
 }
 
 func TestDefaultMessageTTLIsTheDocumentedOne(t *testing.T) {
-	if want := wire.MessageTTL.Milliseconds(); DefaultMessageTTL != want {
-		t.Errorf("got %d ms, want %d", DefaultMessageTTL, want)
+	if want := wire.MessageTTL.Milliseconds(); mail.DefaultTTL != want {
+		t.Errorf("got %d ms, want %d", mail.DefaultTTL, want)
 	}
 }
 
 func TestFailedMessageIsRetriedInOrderUntilItsTTL(t *testing.T) {
-	b := newReliableMail(t, MailLimits{})
+	b := newReliableMail(t, mail.Limits{})
 	b.wantCode(core.OK, toID("billing", 1), toID("billing", 2))
 	b.expect(core.OK, toID("billing", 3))
 	for range 20 {
@@ -97,11 +98,11 @@ func TestFailedMessageIsRetriedInOrderUntilItsTTL(t *testing.T) {
 	}
 
 	// The last message has a second of its own after the first has died.
-	b.pass(time.Duration(b.r.AllMessages("ns", "billing", 0, 1, b.r.core.ClusterMS)[0].ExpiresInMS) * time.Millisecond)
+	b.pass(time.Duration(b.r.Mail().AllMessages("ns", "billing", 0, 1, b.r.core.ClusterMS)[0].ExpiresInMS) * time.Millisecond)
 	b.shows("billing", 3)
 	b.pass(time.Second)
 	b.hasDead("billing", 1, 2, 3)
-	if got := b.r.MailTotals().Expired; got != 3 {
+	if got := b.r.Mail().Totals().Expired; got != 3 {
 		t.Errorf("got %d expired messages, want 3", got)
 	}
 
@@ -112,7 +113,7 @@ func TestFailedMessageIsRetriedInOrderUntilItsTTL(t *testing.T) {
 
 func TestOnlySomeFailuresHoldBack(t *testing.T) {
 	fromTicket := toOwner("valve", 1)
-	fromTicket.Sender = SenderOwner + "visitor"
+	fromTicket.Sender = mail.SenderOwner + "visitor"
 	toService := toRoom(1)
 	toService.Service = "valves"
 
@@ -129,7 +130,7 @@ func TestOnlySomeFailuresHoldBack(t *testing.T) {
 		"to a service":           {first: toService, want: []int{1, 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newReliableMail(t, MailLimits{})
+			b := newReliableMail(t, mail.Limits{})
 			b.expect(core.OK, &Grant{NS: "ns", ID: "valve", TTL: 10_000, Spec: lease.Spec{Owner: "valve", Service: "valves"}})
 			b.wantCode(core.OK, tt.first, toID("valve", 2))
 
@@ -155,7 +156,7 @@ func TestPeopleAndRoomsGetFiveAttemptsAndNoOrder(t *testing.T) {
 		"to a room's device": {"reader", toRoom(1)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newReliableMail(t, MailLimits{})
+			b := newReliableMail(t, mail.Limits{})
 			b.join("reader.1", b.expect(core.OK, deviceGrant("reader", tt.owner)))
 			b.wantCode(core.OK, tt.first, toID("reader", 2))
 
@@ -173,7 +174,7 @@ func TestPeopleAndRoomsGetFiveAttemptsAndNoOrder(t *testing.T) {
 }
 
 func TestMaxAttemptsAlsoLimitsPrograms(t *testing.T) {
-	b := newReliableMail(t, MailLimits{MaxAttempts: 2})
+	b := newReliableMail(t, mail.Limits{MaxAttempts: 2})
 	b.wantCode(core.OK, toID("billing", 1), toID("billing", 2))
 	b.fail("billing", 1)
 	b.shows("billing", 1)
@@ -197,7 +198,7 @@ func TestMailThatFailedBeforeTheUpgradeGetsTheNewRules(t *testing.T) {
 }
 
 func TestDeadLettersFillTheirMailbox(t *testing.T) {
-	b := newReliableMail(t, MailLimits{Messages: 3, Dead: 1})
+	b := newReliableMail(t, mail.Limits{Messages: 3, Dead: 1})
 	b.expect(core.OK, deviceGrant("valve", "valve"))
 	b.wantCode(core.OK, toID("valve", 1), toOwner("valve", 2), toOwner("valve", 3), giveUp("valve", 1, 2, 3))
 	b.hasDead("valve", 1, 2, 3)
@@ -217,7 +218,7 @@ func TestDeadLettersFillTheirMailbox(t *testing.T) {
 }
 
 func TestTroubleNamesTheLetterThatDiedLast(t *testing.T) {
-	b := newReliableMail(t, MailLimits{})
+	b := newReliableMail(t, mail.Limits{})
 	b.wantCode(core.OK, toID("billing", 1), toID("billing", 2), giveUp("billing", 2))
 	b.pass(time.Minute)
 	b.expect(core.OK, giveUp("billing", 1))
@@ -229,11 +230,11 @@ func TestTroubleNamesTheLetterThatDiedLast(t *testing.T) {
 }
 
 func TestVisitorCannotFillAMailboxWithDeadLetters(t *testing.T) {
-	b := newReliableMail(t, MailLimits{Messages: 20})
+	b := newReliableMail(t, mail.Limits{Messages: 20})
 	b.expect(core.OK, deviceGrant("bot", "bot"))
 	from := func(visitor string, n int) *Deliver {
 		c := toOwner("bot", n)
-		c.Sender, c.Body.From = SenderOwner+visitor, visitor
+		c.Sender, c.Body.From = mail.SenderOwner+visitor, visitor
 		return c
 	}
 
@@ -242,7 +243,7 @@ func TestVisitorCannotFillAMailboxWithDeadLetters(t *testing.T) {
 	b.expect(core.OK, from("ann", 3))
 
 	// The sender's own limit drops copies for space, but no dead letter.
-	b.expect(core.OK, &LimitOwnerMail{Bytes: 2 * ChargeOverhead})
+	b.expect(core.OK, &LimitOwnerMail{Bytes: 2 * mail.ChargeOverhead})
 	b.pass(time.Minute)
 	room := from("eve", 4)
 	room.Owner, room.Service = "", "room"
@@ -252,7 +253,7 @@ func TestVisitorCannotFillAMailboxWithDeadLetters(t *testing.T) {
 }
 
 func TestDeviceKeepsItsFailureAcrossRestarts(t *testing.T) {
-	b := newReliableMail(t, MailLimits{})
+	b := newReliableMail(t, mail.Limits{})
 	b.expect(core.OK, deviceGrant("valve", "valve"))
 	b.wantCode(core.OK, toOwner("valve", 1), toOwner("valve", 2))
 	b.fail("valve", 1)
@@ -275,7 +276,7 @@ func TestDeviceKeepsItsFailureAcrossRestarts(t *testing.T) {
 }
 
 func TestCommandForAnOfflineDeviceDiesBehindItsFailure(t *testing.T) {
-	b := newReliableMail(t, MailLimits{})
+	b := newReliableMail(t, mail.Limits{})
 	b.expect(core.OK, deviceGrant("valve", "valve"))
 	b.expect(core.OK, toOwner("valve", 1))
 	b.fail("valve", 1)
@@ -290,7 +291,7 @@ func TestCommandForAnOfflineDeviceDiesBehindItsFailure(t *testing.T) {
 }
 
 func TestFailedMessageToAServiceOutlivesTheLease(t *testing.T) {
-	b := newReliableMail(t, MailLimits{})
+	b := newReliableMail(t, mail.Limits{})
 	worker := &Grant{NS: "ns", ID: "worker", TTL: 10_000, Spec: lease.Spec{Service: "room"}}
 	b.wantCode(core.OK, worker, toRoom(1), toRoom(2))
 	b.fail("worker", 1)
@@ -303,7 +304,7 @@ func TestFailedMessageToAServiceOutlivesTheLease(t *testing.T) {
 }
 
 func TestFailedMailOfAProgramWithAnOwnerDoesNotExpireUnseen(t *testing.T) {
-	b := newReliableMail(t, MailLimits{})
+	b := newReliableMail(t, mail.Limits{})
 	b.expect(core.OK, &Grant{NS: "ns", ID: "printer", TTL: 10_000, Spec: lease.Spec{Owner: "shop", Port: 631}})
 	b.wantCode(core.OK, toOwner("shop", 1), toOwner("shop", 2))
 	b.fail("printer", 1)
@@ -317,24 +318,24 @@ func TestFailedMailOfAProgramWithAnOwnerDoesNotExpireUnseen(t *testing.T) {
 }
 
 func TestRequeuedCommandHasTheStateOfItsCopy(t *testing.T) {
-	b := newReliableMail(t, MailLimits{})
+	b := newReliableMail(t, mail.Limits{})
 	b.wantCode(core.OK, deviceGrant("valve", "valve"), toOwner("valve", 1))
 	for _, step := range []struct {
 		command Command
-		want    MessageState
+		want    mail.MessageState
 	}{
-		{giveUp("valve", 1), MessageExpired},
-		{&Requeue{NS: "ns", ID: "valve", Message: messageID(1)}, MessagePending},
-		{&Ack{NS: "ns", ID: "valve", Messages: messageIDs(1)}, MessageAcked},
+		{giveUp("valve", 1), mail.MessageExpired},
+		{&Requeue{NS: "ns", ID: "valve", Message: messageID(1)}, mail.MessagePending},
+		{&Ack{NS: "ns", ID: "valve", Messages: messageIDs(1)}, mail.MessageAcked},
 	} {
 		b.expect(core.OK, step.command)
-		if got, _, _ := b.r.OwnerMessage("ns", "valve", messageID(1)); got.State != step.want {
+		if got, _, _ := b.r.Mail().OwnerMessage("ns", "valve", messageID(1)); got.State != step.want {
 			t.Errorf("after %T: got %v, want %v", step.command, got.State, step.want)
 		}
 	}
 
 	r := b.expect(core.OK, &DeleteMail{NS: "ns", Owner: "valve", Message: new(messageID(1))})
-	if got := r.Mail.Message.State; got != MessageAcked {
+	if got := r.Mail.Message.State; got != mail.MessageAcked {
 		t.Errorf("a late cancellation: got %v, want acked", got)
 	}
 }
@@ -349,7 +350,7 @@ func TestOperatorReachesTheMailOfAnOfflineDevice(t *testing.T) {
 		"forget": {&ForgetOwner{NS: "ns", Owner: "valve", Mailbox: "valve"}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newReliableMail(t, MailLimits{})
+			b := newReliableMail(t, mail.Limits{})
 			b.expect(core.OK, deviceGrant("valve", "valve"))
 			b.wantCode(core.OK, toOwner("valve", 1), toOwner("valve", 2), toID("valve", 3))
 			b.fail("valve", 1)
@@ -363,7 +364,7 @@ func TestOperatorReachesTheMailOfAnOfflineDevice(t *testing.T) {
 }
 
 func TestNothingOvertakesACommandThatDidNotFit(t *testing.T) {
-	b := newReliableMail(t, MailLimits{Bytes: 15})
+	b := newReliableMail(t, mail.Limits{Bytes: 15})
 	b.expect(core.OK, deviceGrant("valve", "valve"))
 	b.expect(core.OK, toID("valve", 9))
 	b.deliver(toOwner("valve", 1), 0, 1)
@@ -406,18 +407,18 @@ func TestUnreadMailIsTroubleOnlyForPrograms(t *testing.T) {
 		"unknown owner among people":    {setup: offline("tab", "ann"), owner: "x"},
 		"unknown person beside devices": {setup: mixed, owner: "bob"},
 		"unknown device beside people":  {setup: mixed, owner: "valve-8", isTrouble: true},
-		"unknown owner, from a ticket":  {owner: "x", sender: SenderOwner + "eve"},
+		"unknown owner, from a ticket":  {owner: "x", sender: mail.SenderOwner + "eve"},
 		"online person":                 {setup: online("tab", "x"), owner: "x"},
 		"offline person":                {setup: offline("tab", "x"), owner: "x"},
 		"closed tab":                    {setup: offline("x", "ann"), id: "x"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newReliableMail(t, MailLimits{})
+			b := newReliableMail(t, mail.Limits{})
 			if tt.setup != nil {
 				tt.setup(b)
 			}
 
-			ttl, sender := cmp.Or(tt.ttl, DefaultMessageTTL), cmp.Or(tt.sender, "from:backend")
+			ttl, sender := cmp.Or(tt.ttl, mail.DefaultTTL), cmp.Or(tt.sender, "from:backend")
 			if tt.id != "" {
 				b.expect(core.OK, &Send{NS: "ns", ID: tt.id, Message: messageID(1), TTL: ttl, Sender: sender})
 			} else {
@@ -432,7 +433,7 @@ func TestUnreadMailIsTroubleOnlyForPrograms(t *testing.T) {
 			if isTrouble != tt.isTrouble || len(got) > 1 {
 				t.Errorf("got %+v, want trouble: %v", got, tt.isTrouble)
 			}
-			if got := b.r.MailTotals().Expired; got != 1 {
+			if got := b.r.Mail().Totals().Expired; got != 1 {
 				t.Errorf("got %d expired messages, want 1", got)
 			}
 
@@ -448,14 +449,14 @@ func TestUnreadMailIsTroubleOnlyForPrograms(t *testing.T) {
 // and each one that has failed ends as acknowledged or as a dead letter.
 func TestDeviceRunsItsCommandsInOrder(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		b := newReliableMail(t, MailLimits{Messages: 6})
+		b := newReliableMail(t, mail.Limits{Messages: 6})
 		b.t = rapidTB{t, rt}
-		failed, ended := map[int]bool{}, map[int]MessageState{}
+		failed, ended := map[int]bool{}, map[int]mail.MessageState{}
 		sent, latest := 0, 0
 
 		// next returns the command that the device runs now, or 0.
 		next := func() int {
-			page := b.r.TimelyMessages("ns", "valve", 0, 1, b.r.core.ClusterMS)
+			page := b.r.Mail().TimelyMessages("ns", "valve", 0, 1, b.r.core.ClusterMS)
 			if _, online := b.r.Leases().Get("ns", "valve"); !online || len(page.Messages) == 0 {
 				return 0
 			}
@@ -483,10 +484,10 @@ func TestDeviceRunsItsCommandsInOrder(t *testing.T) {
 				b.pass(5 * time.Second)
 			case step == 5:
 				b.acknowledge("valve", n)
-				ended[n] = MessageAcked
+				ended[n] = mail.MessageAcked
 			case step == 6:
 				b.expect(core.OK, giveUp("valve", n))
-				ended[n] = MessageDead
+				ended[n] = mail.MessageDead
 			default:
 				b.expect(core.OK, nackOf("valve", n))
 				failed[n] = true
@@ -499,9 +500,9 @@ func TestDeviceRunsItsCommandsInOrder(t *testing.T) {
 		for n := 1; n <= sent; n++ {
 			want := ended[n]
 			if want == 0 && failed[n] {
-				want = MessageDead
+				want = mail.MessageDead
 			}
-			if m, _ := b.r.Message("ns", "valve", messageID(n)); want != 0 && m.State != want {
+			if m, _ := b.r.Mail().Message("ns", "valve", messageID(n)); want != 0 && m.State != want {
 				rt.Fatalf("command %d is %v, want %v", n, m.State, want)
 			}
 		}

@@ -8,14 +8,14 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
 // record finds a record like raftstore: first among those that are not flushed yet, then
 // in the image.
-func (d *disk) record(s *State, kind record.Kind, key BodyKey) []byte {
-	if v, known := s.Record(kind, key[:]); known {
+func (d *disk) record(s *State, kind record.Kind, key mail.BodyKey) []byte {
+	if v, known := s.Mail().Unflushed(kind, key[:]); known {
 		return v
 	}
 	return d.records[string(append([]byte{byte(kind)}, key[:]...))]
@@ -24,9 +24,8 @@ func (d *disk) record(s *State, kind record.Kind, key BodyKey) []byte {
 // bodies checks that every message has the body that was sent. A load checks that no
 // other bodies are there.
 func (d *disk) bodies(s *State) error {
-	return mail.AuditRecords(s.mail, func(found mail.Message, hasReason bool) error {
-		m := newMessage(found)
-		b, err := DecodeBody(d.record(s, record.KindBody, m.Key))
+	return mail.AuditRecords(s.mail, func(m mail.Message, hasReason bool) error {
+		b, err := mail.DecodeBody(d.record(s, record.KindBody, m.Key))
 		if err != nil || b.From != "f" || len(b.Data) != int(m.Size) {
 			return fmt.Errorf("body of %+v: %+v, %w", m, b, err)
 		}
@@ -50,9 +49,9 @@ func TestBodiesAreFlushedOnce(t *testing.T) {
 	c.Body.Binary = true
 	m := b.send(c)
 	sent := b.wall
-	rec, known := b.r.Record(record.KindBody, m.Key[:])
-	body, err := DecodeBody(rec)
-	if want := (Body{From: "x", Binary: true, Data: []byte("0123456789"), Wall: sent}); err != nil || !known || !reflect.DeepEqual(body, want) {
+	rec, known := b.r.Mail().Unflushed(record.KindBody, m.Key[:])
+	body, err := mail.DecodeBody(rec)
+	if want := (mail.Body{From: "x", Binary: true, Data: []byte("0123456789"), Wall: sent}); err != nil || !known || !reflect.DeepEqual(body, want) {
 		t.Errorf("before the flush: %+v, %v", body, err)
 	}
 	if size := b.r.FlushSize(); size < len(rec) {
@@ -61,7 +60,7 @@ func TestBodiesAreFlushedOnce(t *testing.T) {
 	if got := b.flushed()[record.KindBody]; len(got) != 1 || !bytes.Equal(got[0], rec) {
 		t.Errorf("flushed: %q", got)
 	}
-	if _, known := b.r.Record(record.KindBody, m.Key[:]); known || b.r.FlushSize() != 0 {
+	if _, known := b.r.Mail().Unflushed(record.KindBody, m.Key[:]); known || b.r.FlushSize() != 0 {
 		t.Error("kept after the flush")
 	}
 	b.nack(1)
@@ -80,7 +79,7 @@ func TestBodyOfShortLifeIsNotWritten(t *testing.T) {
 	b := newBench(t)
 	m := b.send(newSend(1))
 	b.nack(1)
-	if r, _ := b.r.Record(record.KindReason, m.Key[:]); string(r[1:]) != "busy" {
+	if r, _ := b.r.Mail().Unflushed(record.KindReason, m.Key[:]); string(r[1:]) != "busy" {
 		t.Errorf("reason record %q", r)
 	}
 	b.ack(1)
@@ -98,24 +97,24 @@ func TestReasonIsThatOfTheLastNack(t *testing.T) {
 	}
 	nack("first")
 	nack("second")
-	rec, _ := b.r.Record(record.KindReason, m.Key[:])
-	if reason, err := DecodeReason(rec); err != nil || reason != "second" {
+	rec, _ := b.r.Mail().Unflushed(record.KindReason, m.Key[:])
+	if reason, err := mail.DecodeReason(rec); err != nil || reason != "second" {
 		t.Errorf("reason %q, %v", reason, err)
 	}
 	b.flushed()
 	nack("")
-	if record, known := b.r.Record(record.KindReason, m.Key[:]); record != nil || !known {
+	if record, known := b.r.Mail().Unflushed(record.KindReason, m.Key[:]); record != nil || !known {
 		t.Errorf("after a nack without a reason: %q, %v", record, known)
 	}
 }
 
 func TestRecordsOfMailThatDoNotDecode(t *testing.T) {
 	for _, rec := range [][]byte{nil, {}, {9}, {record.Version, 2, 0, 0}, {record.Version, 0, 5, 'x'}} {
-		if _, err := DecodeBody(rec); !errors.Is(err, record.ErrMalformed) {
+		if _, err := mail.DecodeBody(rec); !errors.Is(err, record.ErrMalformed) {
 			t.Errorf("body %q: %v", rec, err)
 		}
 	}
-	if _, err := DecodeReason(nil); !errors.Is(err, record.ErrMalformed) {
+	if _, err := mail.DecodeReason(nil); !errors.Is(err, record.ErrMalformed) {
 		t.Errorf("reason: %v", err)
 	}
 }
@@ -129,7 +128,7 @@ type named struct {
 // mailImage returns an image with messages in every state.
 func imageOfMail(t testing.TB) []named {
 	b := newBench(t)
-	b.limits(MailLimits{MaxAttempts: 2})
+	b.limits(mail.Limits{MaxAttempts: 2})
 	b.sendMany(4)
 	b.nack(1, 2)
 	b.nack(2)
@@ -159,7 +158,7 @@ func TestIncompleteMailIsRefused(t *testing.T) {
 	tried := make(map[record.Kind]bool)
 	for i, rec := range image {
 		without := append(append([]named(nil), image[:i]...), image[i+1:]...)
-		ended := rec.kind == record.KindMessage && rec.value[1+16] > byte(MessageDead) // an ended message leaves no trace elsewhere
+		ended := rec.kind == record.KindMessage && rec.value[1+16] > byte(mail.MessageDead) // an ended message leaves no trace elsewhere
 		if err := loadAll(without); !errors.Is(err, record.ErrInconsistent) && rec.kind >= record.KindMailbox && !ended {
 			t.Errorf("without a record of kind %d: %v", rec.kind, err)
 		}

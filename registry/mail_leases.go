@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // mailView is what package mail sees of the state. It implements mail.Leases and mail.Quotas.
@@ -80,7 +81,7 @@ func (v mailView) Members(ns, service, sender string) (slots []uint32, scanned i
 	case withoutTickets:
 		count = Count{Leases: count.Leases - int(s.leases.Group(group).Tickets)} // the scan counts the owners
 	}
-	if count.Leases > MaxRecipientLeases || count.Owners > MaxRecipients {
+	if count.Leases > mail.MaxRecipientLeases || count.Owners > mail.MaxRecipients {
 		return nil, 0, false
 	}
 
@@ -111,14 +112,14 @@ func (v mailView) Members(ns, service, sender string) (slots []uint32, scanned i
 			owners[ties.Owner] = true
 			people++
 		}
-		return people <= MaxRecipients
+		return people <= mail.MaxRecipients
 	})
-	if people > MaxRecipients {
+	if people > mail.MaxRecipients {
 		return nil, scanned, false
 	}
 	return slots, scanned, true
 }
 
 func (v mailView) AdmitsNamespace(ns string) bool { return v.state.AdmitsNamespace(ns) }
-func (v mailView) MailQuota() uint64              { return v.state.Quotas().MailBytes }
-func (v mailView) OwnerMailLimit() uint64         { return v.state.OwnerMailLimit() }
+func (v mailView) MailQuota() uint64              { return v.state.policy.Quotas().MailBytes }
+func (v mailView) OwnerMailLimit() uint64         { return v.state.policy.OwnerMailLimit() }

@@ -11,8 +11,9 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -21,7 +22,7 @@ import (
 type mailModel struct {
 	rules                uint32
 	now, revision, floor uint64
-	limits               MailLimits
+	limits               mail.Limits
 	ownerLimit, quota    uint64
 	boxes                map[core.Identity]*modelBox
 	gaps                 map[core.Identity]modelGap // of mailboxes that were forgotten
@@ -37,7 +38,7 @@ type modelBox struct {
 }
 
 type modelMessage struct {
-	Message
+	mail.Message
 	ttl, until, due, ended uint64
 	waiting                bool // nacked, and not delivered since
 	copied, requeued       bool
@@ -50,20 +51,20 @@ type modelMessage struct {
 type mailAnswer struct {
 	code     core.Code
 	revision uint64
-	mail     MailResult
+	mail     mail.Effect
 }
 
 func (m *mailModel) apply(c Command) mailAnswer {
 	if m.rules < c.rules() {
-		return m.say(core.RulesTooOld, nil, MailResult{})
+		return m.say(core.RulesTooOld, nil, mail.Effect{})
 	}
 	switch c := c.(type) {
 	case *LimitOwnerMail:
 		m.ownerLimit = c.Bytes
-		return m.say(core.OK, nil, MailResult{})
+		return m.say(core.OK, nil, mail.Effect{})
 	case *SetQuotas:
 		m.quota = c.Quotas.MailBytes
-		return m.say(core.OK, nil, MailResult{})
+		return m.say(core.OK, nil, mail.Effect{})
 	case *Deliver:
 		return m.deliver(c)
 	case *DeleteMail:
@@ -89,7 +90,7 @@ func (m *mailModel) apply(c Command) mailAnswer {
 func (m *mailModel) sentBy(ns, sender string) (list []*modelMessage, boxes map[*modelMessage]*modelBox) {
 	boxes = make(map[*modelMessage]*modelBox)
 	for _, b := range m.boxes {
-		for _, v := range b.in(MessagePending, MessageDead) {
+		for _, v := range b.in(mail.MessagePending, mail.MessageDead) {
 			if b.NS == ns && v.sender == sender {
 				list, boxes[v] = append(list, v), b
 			}
@@ -103,19 +104,19 @@ func (m *mailModel) sentBy(ns, sender string) (list []*modelMessage, boxes map[*
 
 func (m *mailModel) charged(ns, sender string) uint64 {
 	list, _ := m.sentBy(ns, sender)
-	return bodies(list) + uint64(len(list))*ChargeOverhead
+	return bodies(list) + uint64(len(list))*mail.ChargeOverhead
 }
 
 func (m *mailModel) deleteMail(c *DeleteMail) mailAnswer {
 	b := m.boxes[core.Identity{NS: c.NS, ID: c.Mailbox}]
-	list, boxes := slices.Concat(b.in(MessagePending), b.in(MessageDead)), map[*modelMessage]*modelBox{}
+	list, boxes := slices.Concat(b.in(mail.MessagePending), b.in(mail.MessageDead)), map[*modelMessage]*modelBox{}
 	if c.Sender != "" {
 		list, boxes = m.sentBy(c.NS, c.Sender)
 	}
 	for _, v := range list {
 		m.expire(cmp.Or(b, boxes[v]), v)
 	}
-	return m.say(core.OK, nil, MailResult{Acked: len(list)})
+	return m.say(core.OK, nil, mail.Effect{Acked: len(list)})
 }
 
 // isReliable reports whether mail follows the rules for programs. The model has no people.
@@ -124,11 +125,11 @@ func (m *mailModel) isReliable() bool { return m.rules >= core.ReliableMailRules
 func (m *mailModel) discard(c *Discard) mailAnswer {
 	b := m.boxes[core.Identity{NS: c.NS, ID: c.ID}]
 	if len(c.Messages) == 0 || !m.known(b, c.Messages) {
-		return m.say(core.NoMessage, nil, MailResult{})
+		return m.say(core.NoMessage, nil, mail.Effect{})
 	}
-	var did MailResult
+	var did mail.Effect
 	for _, id := range c.Messages {
-		if v := b.find(id); v != nil && v.State == MessageDead {
+		if v := b.find(id); v != nil && v.State == mail.MessageDead {
 			m.expire(b, v)
 			did.Acked++
 		}
@@ -137,22 +138,22 @@ func (m *mailModel) discard(c *Discard) mailAnswer {
 }
 
 func (m *mailModel) redeliver(c *Redeliver) mailAnswer {
-	for _, v := range m.boxes[core.Identity{NS: c.NS, ID: c.ID}].in(MessagePending) {
-		if slices.Contains(c.Deliveries, Delivery{v.Offset, v.Attempts}) {
+	for _, v := range m.boxes[core.Identity{NS: c.NS, ID: c.ID}].in(mail.MessagePending) {
+		if slices.Contains(c.Deliveries, mail.Delivery{Offset: v.Offset, Attempts: v.Attempts}) {
 			v.waiting, v.due = false, 0
 		}
 	}
-	return m.say(core.OK, nil, MailResult{})
+	return m.say(core.OK, nil, mail.Effect{})
 }
 
-func (m *mailModel) say(code core.Code, b *modelBox, did MailResult) mailAnswer {
+func (m *mailModel) say(code core.Code, b *modelBox, did mail.Effect) mailAnswer {
 	if b != nil {
-		did.Pending = len(b.in(MessagePending))
+		did.Pending = len(b.in(mail.MessagePending))
 	}
 	return mailAnswer{code, m.revision, did}
 }
 
-func (b *modelBox) in(states ...MessageState) []*modelMessage {
+func (b *modelBox) in(states ...mail.MessageState) []*modelMessage {
 	if b == nil {
 		return nil
 	}
@@ -166,7 +167,7 @@ func (b *modelBox) in(states ...MessageState) []*modelMessage {
 	return list
 }
 
-func (b *modelBox) find(id MessageID) *modelMessage {
+func (b *modelBox) find(id mail.MessageID) *modelMessage {
 	if b == nil {
 		return nil
 	}
@@ -187,7 +188,7 @@ func bodies(list []*modelMessage) (n uint64) {
 
 func (m *mailModel) total() (n uint64) {
 	for _, b := range m.boxes {
-		live := b.in(MessagePending, MessageDead)
+		live := b.in(mail.MessagePending, mail.MessageDead)
 		n += bodies(live)
 		switch {
 		case m.rules == 0:
@@ -202,7 +203,7 @@ func (m *mailModel) total() (n uint64) {
 // remembered returns how much tombstones count towards their share.
 func (m *mailModel) remembered() (n uint64) {
 	for _, b := range m.boxes {
-		if n += messageOverhead * uint64(len(b.tombstones())); len(b.messages) > 0 && len(b.in(MessagePending, MessageDead)) == 0 {
+		if n += messageOverhead * uint64(len(b.tombstones())); len(b.messages) > 0 && len(b.in(mail.MessagePending, mail.MessageDead)) == 0 {
 			n += mailboxOverhead
 		}
 	}
@@ -210,9 +211,9 @@ func (m *mailModel) remembered() (n uint64) {
 }
 
 func (m *mailModel) full(b *modelBox, size uint64) bool {
-	waiting := b.in(MessagePending)
+	waiting := b.in(mail.MessagePending)
 	if m.isReliable() {
-		waiting = b.in(MessagePending, MessageDead)
+		waiting = b.in(mail.MessagePending, mail.MessageDead)
 	}
 	return len(waiting) >= int(m.limits.Messages) || bodies(waiting)+size > m.limits.Bytes
 }
@@ -230,9 +231,9 @@ func (m *mailModel) ring(b *modelBox) {
 
 // ringAfterBarrier returns a function that notifies readers if a barrier has ended since, and others are left.
 func (m *mailModel) ringAfterBarrier(b *modelBox) func() {
-	before := slices.DeleteFunc(b.in(MessagePending), func(v *modelMessage) bool { return !v.Strict && !v.blocks })
+	before := slices.DeleteFunc(b.in(mail.MessagePending), func(v *modelMessage) bool { return !v.Strict && !v.blocks })
 	return func() {
-		if slices.ContainsFunc(before, func(v *modelMessage) bool { return v.State != MessagePending }) && len(b.in(MessagePending)) > 0 {
+		if slices.ContainsFunc(before, func(v *modelMessage) bool { return v.State != mail.MessagePending }) && len(b.in(mail.MessagePending)) > 0 {
 			m.ring(b)
 		}
 	}
@@ -240,14 +241,14 @@ func (m *mailModel) ringAfterBarrier(b *modelBox) func() {
 
 // ringAfterLoss notifies the readers of a pending copy that is about to be dead or expired.
 func (m *mailModel) ringAfterLoss(b *modelBox, v *modelMessage) {
-	if v.copied && v.State == MessagePending && m.rules >= core.MissRules {
+	if v.copied && v.State == mail.MessagePending && m.rules >= core.MissRules {
 		m.ring(b)
 	}
 }
 
 func (m *mailModel) enqueue(b *modelBox, v *modelMessage) {
 	b.last++
-	v.Offset, v.State, v.Attempts, v.until, v.due = b.last, MessagePending, 0, m.now+v.ttl, 0
+	v.Offset, v.State, v.Attempts, v.until, v.due = b.last, mail.MessagePending, 0, m.now+v.ttl, 0
 	v.waiting = false
 	m.ring(b)
 }
@@ -256,16 +257,16 @@ func (m *mailModel) send(c *Send) mailAnswer {
 	who, size := core.Identity{NS: c.NS, ID: c.ID}, uint64(len(c.Body.Data))
 	b := m.boxes[who]
 	if v := b.find(c.Message); v != nil {
-		return m.say(core.Duplicate, b, MailResult{Message: v.Message})
+		return m.say(core.Duplicate, b, mail.Effect{Message: v.Message})
 	}
 	if m.full(b, size) {
-		return m.say(core.MailboxFull, nil, MailResult{})
+		return m.say(core.MailboxFull, nil, mail.Effect{})
 	}
 	if code := m.admit(c.NS, c.Sender, size, []core.Identity{who}, false); code != core.OK {
-		return m.say(code, nil, MailResult{})
+		return m.say(code, nil, mail.Effect{})
 	}
 	b, v := m.add(who, c)
-	return m.say(core.OK, b, MailResult{Message: v.Message})
+	return m.say(core.OK, b, mail.Effect{Message: v.Message})
 }
 
 // modelRoom has the members of the one service. They have no owner, so tickets do not reach them from RoomRules on.
@@ -274,29 +275,29 @@ var modelRoom = []core.Identity{{NS: "a", ID: "x"}, {NS: "a", ID: "y"}}
 func (m *mailModel) deliver(c *Deliver) mailAnswer {
 	home, size := core.Identity{NS: c.NS, ID: serviceMailbox + c.Service}, uint64(len(c.Body.Data))
 	members := modelRoom
-	if m.rules >= core.RoomRules && strings.HasPrefix(c.Sender, SenderOwner) {
+	if m.rules >= core.RoomRules && strings.HasPrefix(c.Sender, mail.SenderOwner) {
 		members = nil
 	}
 	to := slices.DeleteFunc(slices.Clone(members), func(who core.Identity) bool {
 		return m.boxes[who].find(c.Message) != nil || m.full(m.boxes[who], size)
 	})
 	if code := m.admit(c.NS, c.Sender, size, to, true); code != core.OK {
-		return m.say(code, nil, MailResult{})
+		return m.say(code, nil, mail.Effect{})
 	}
 	send := &Send{Message: c.Message, TTL: c.TTL, Body: c.Body, Sender: c.Sender, Strict: c.Strict}
 	b, first := m.add(home, send)
 	for _, who := range to {
 		_, v := m.add(who, send)
-		v.copied, v.Key, v.copyKey = true, first.Key, v.Key
+		v.copied, v.Key, v.CopyKey = true, first.Key, v.Key
 	}
 	for _, who := range members {
 		if b := m.boxes[who]; b != nil && !slices.Contains(to, who) && m.rules >= core.MissRules {
 			m.ring(b)
 		}
 	}
-	done := m.say(core.OK, nil, MailResult{})
+	done := m.say(core.OK, nil, mail.Effect{})
 	m.change(b)
-	m.end(b, first, MessageAcked)
+	m.end(b, first, mail.MessageAcked)
 	return done
 }
 
@@ -307,13 +308,13 @@ func (m *mailModel) capacity(ns string, size uint64, to []core.Identity, gone []
 	used := uint64(len(to)) * (size + messageOverhead)
 	total := m.total() + used
 	for _, who := range to {
-		if m.rules > 0 && len(m.boxes[who].in(MessagePending, MessageDead)) == 0 {
+		if m.rules > 0 && len(m.boxes[who].in(mail.MessagePending, mail.MessageDead)) == 0 {
 			total += mailboxOverhead
 		}
 	}
 	for _, b := range m.boxes {
 		if b.NS == ns {
-			used += weigh(b.in(MessagePending, MessageDead))
+			used += weigh(b.in(mail.MessagePending, mail.MessageDead))
 		}
 	}
 	switch {
@@ -332,8 +333,8 @@ func (m *mailModel) admit(ns, sender string, size uint64, to []core.Identity, co
 	}
 	all, boxes := m.sentBy(ns, sender)
 	copies := slices.DeleteFunc(all, func(v *modelMessage) bool { return !v.copied })
-	limit, need := cmp.Or(m.ownerLimit, DefaultOwnerMail), uint64(len(to))*(size+ChargeOverhead)
-	kept := m.charged(ns, sender) - bodies(copies) - uint64(len(copies))*ChargeOverhead
+	limit, need := cmp.Or(m.ownerLimit, policy.DefaultOwnerMail), uint64(len(to))*(size+mail.ChargeOverhead)
+	kept := m.charged(ns, sender) - bodies(copies) - uint64(len(copies))*mail.ChargeOverhead
 	switch code := m.capacity(ns, size, to, copies); {
 	case code != core.OK:
 		return code
@@ -351,7 +352,7 @@ func (m *mailModel) admit(ns, sender string, size uint64, to []core.Identity, co
 			return core.OK
 		}
 		v := copies[0]
-		if v.State == MessagePending && !v.requeued && v.until-v.ttl+CopyGraceMS > m.now {
+		if v.State == mail.MessagePending && !v.requeued && v.until-v.ttl+mail.CopyGraceMS > m.now {
 			return code
 		}
 		m.expire(boxes[v], v)
@@ -369,15 +370,15 @@ func (m *mailModel) add(who core.Identity, c *Send) (*modelBox, *modelMessage) {
 		m.boxes[who] = b
 	}
 	m.change(b)
-	v := &modelMessage{Message: Message{ID: c.Message, Size: uint32(size), Strict: c.Strict}, ttl: c.TTL, sender: c.Sender, sent: m.revision}
+	v := &modelMessage{Message: mail.Message{ID: c.Message, Size: uint32(size), Strict: c.Strict}, ttl: c.TTL, sender: c.Sender, sent: m.revision}
 	m.enqueue(b, v)
 	v.Key = newBodyKey(b.made, v.Offset)
 	b.messages = append(b.messages, v)
 	return b, v
 }
 
-func (m *mailModel) known(b *modelBox, ids []MessageID) bool {
-	return len(ids) == 0 || slices.ContainsFunc(ids, func(id MessageID) bool { return b.find(id) != nil })
+func (m *mailModel) known(b *modelBox, ids []mail.MessageID) bool {
+	return len(ids) == 0 || slices.ContainsFunc(ids, func(id mail.MessageID) bool { return b.find(id) != nil })
 }
 
 func (m *mailModel) ack(c *Ack) mailAnswer {
@@ -387,29 +388,29 @@ func (m *mailModel) ack(c *Ack) mailAnswer {
 		last = b.last
 	}
 	if c.UpTo > last {
-		return m.say(core.BeyondEnd, nil, MailResult{})
+		return m.say(core.BeyondEnd, nil, mail.Effect{})
 	}
 	if !m.known(b, c.Messages) {
-		return m.say(core.NoMessage, nil, MailResult{})
+		return m.say(core.NoMessage, nil, mail.Effect{})
 	}
 	acked := 0
 	defer m.ringAfterBarrier(b)()
-	for _, v := range b.in(MessagePending) {
+	for _, v := range b.in(mail.MessagePending) {
 		if v.Offset <= c.UpTo && (m.rules == 0 || !v.waiting) || slices.Contains(c.Messages, v.ID) {
 			if acked++; acked == 1 {
 				m.change(b)
 			}
-			m.end(b, v, MessageAcked)
+			m.end(b, v, mail.MessageAcked)
 		}
 	}
-	return m.say(core.OK, b, MailResult{Acked: acked})
+	return m.say(core.OK, b, mail.Effect{Acked: acked})
 }
 
-func (m *mailModel) end(b *modelBox, v *modelMessage, state MessageState) {
+func (m *mailModel) end(b *modelBox, v *modelMessage, state mail.MessageState) {
 	b.setBlocks(v, false)
 	v.State, v.ended, v.until = state, m.revision, m.now
 	if v.copied { // a tombstone shares no body
-		v.Key, v.copyKey = v.copyKey, BodyKey{}
+		v.Key, v.CopyKey = v.CopyKey, mail.BodyKey{}
 	}
 	if old := b.tombstones(); len(old) > int(m.limits.Tombstones) {
 		m.forget(b, old[0])
@@ -425,32 +426,32 @@ func (b *modelBox) setBlocks(v *modelMessage, blocks bool) {
 
 // diesAtExpiry reports whether a message is pending, and has failed or waited behind a failure.
 func (m *mailModel) diesAtExpiry(b *modelBox, v *modelMessage) bool {
-	pending := b.in(MessagePending)
+	pending := b.in(mail.MessagePending)
 	first := slices.IndexFunc(pending, func(w *modelMessage) bool { return w.Strict || w.blocks })
 	isBehind := first >= 0 && pending[first].blocks && pending[first].Offset < v.Offset
-	return m.isReliable() && v.State == MessagePending && (v.retained || isBehind || v.Offset <= b.heldUpTo)
+	return m.isReliable() && v.State == mail.MessagePending && (v.retained || isBehind || v.Offset <= b.heldUpTo)
 }
 
 func (m *mailModel) kill(b *modelBox, v *modelMessage) {
 	m.ringAfterLoss(b, v)
 	b.setBlocks(v, false)
-	v.State, v.until, v.due = MessageDead, m.now+m.limits.DeadMS, 0
+	v.State, v.until, v.due = mail.MessageDead, m.now+m.limits.DeadMS, 0
 	v.retained = m.isReliable()
 }
 
 func (m *mailModel) isOrdered(v *modelMessage) bool {
-	return m.isReliable() && !v.copied && !strings.HasPrefix(v.sender, SenderOwner)
+	return m.isReliable() && !v.copied && !strings.HasPrefix(v.sender, mail.SenderOwner)
 }
 
 // tombstones lists them from the oldest on.
 func (b *modelBox) tombstones() []*modelMessage {
-	list := b.in(MessageAcked, MessageExpired)
+	list := b.in(mail.MessageAcked, mail.MessageExpired)
 	slices.SortStableFunc(list, func(x, y *modelMessage) int { return cmp.Compare(x.ended, y.ended) })
 	return list
 }
 
 func (m *mailModel) forget(b *modelBox, v *modelMessage) {
-	if v.State == MessageExpired {
+	if v.State == mail.MessageExpired {
 		b.dropped = append(b.dropped, v.Offset)
 	}
 	b.messages = slices.DeleteFunc(b.messages, func(x *modelMessage) bool { return x == v })
@@ -459,15 +460,15 @@ func (m *mailModel) forget(b *modelBox, v *modelMessage) {
 func (m *mailModel) nack(c *Nack) mailAnswer {
 	b := m.boxes[core.Identity{NS: c.NS, ID: c.ID}]
 	if !m.known(b, c.Messages) {
-		return m.say(core.NoMessage, nil, MailResult{})
+		return m.say(core.NoMessage, nil, mail.Effect{})
 	}
 	defer m.ringAfterBarrier(b)()
-	var did MailResult
+	var did mail.Effect
 	revision, limit := m.revision, m.limits.MaxAttempts
 	if !m.isReliable() {
 		limit = cmp.Or(limit, 5)
 	}
-	for _, v := range b.in(MessagePending) {
+	for _, v := range b.in(mail.MessagePending) {
 		if !slices.Contains(c.Messages, v.ID) || c.Attempt != 0 && c.Attempt != v.Attempts+1 {
 			continue
 		}
@@ -492,7 +493,7 @@ func (m *mailModel) nack(c *Nack) mailAnswer {
 			b.heldUpTo = max(b.heldUpTo, v.Offset)
 		}
 	}
-	for dead := b.in(MessageDead); !m.isReliable() && len(dead) > int(m.limits.Dead); dead = b.in(MessageDead) {
+	for dead := b.in(mail.MessageDead); !m.isReliable() && len(dead) > int(m.limits.Dead); dead = b.in(mail.MessageDead) {
 		m.expire(b, slices.MinFunc(dead, func(x, y *modelMessage) int { return cmp.Compare(x.until, y.until) }))
 	}
 	a := m.say(core.OK, b, did)
@@ -503,23 +504,23 @@ func (m *mailModel) nack(c *Nack) mailAnswer {
 func (m *mailModel) requeue(c *Requeue) mailAnswer {
 	b := m.boxes[core.Identity{NS: c.NS, ID: c.ID}]
 	v := b.find(c.Message)
-	if v == nil || v.State != MessageDead {
-		return m.say(core.NoMessage, nil, MailResult{})
+	if v == nil || v.State != mail.MessageDead {
+		return m.say(core.NoMessage, nil, mail.Effect{})
 	}
 	if !v.retained && m.full(b, uint64(v.Size)) {
-		return m.say(core.MailboxFull, nil, MailResult{})
+		return m.say(core.MailboxFull, nil, mail.Effect{})
 	}
 	m.change(b)
 	m.enqueue(b, v)
 	v.requeued = true
-	return m.say(core.OK, b, MailResult{Message: v.Message})
+	return m.say(core.OK, b, mail.Effect{Message: v.Message})
 }
 
 func (m *mailModel) expire(b *modelBox, v *modelMessage) {
 	defer m.ringAfterBarrier(b)()
 	m.change(b)
 	m.ringAfterLoss(b, v)
-	m.end(b, v, MessageExpired)
+	m.end(b, v, mail.MessageExpired)
 }
 
 // age expires and forgets messages by the cluster time, after the commands of an entry.
@@ -567,7 +568,7 @@ func (m *mailModel) age() {
 }
 
 type modelGap struct {
-	Gap
+	mail.Gap
 	revision uint64
 }
 
@@ -576,7 +577,7 @@ func (m *mailModel) keepGap(b *modelBox) {
 	if m.rules == 0 || len(b.dropped) == 0 {
 		return
 	}
-	m.gaps[b.Identity] = modelGap{Gap: Gap{slices.Min(b.dropped), slices.Max(b.dropped)}, revision: b.revision}
+	m.gaps[b.Identity] = modelGap{Gap: mail.Gap{From: slices.Min(b.dropped), To: slices.Max(b.dropped)}, revision: b.revision}
 	if len(m.gaps) > gapsPerIdle*int(m.limits.Idle) {
 		who := slices.MinFunc(slices.Collect(maps.Keys(m.gaps)), func(a, b core.Identity) int {
 			return cmp.Compare(m.gaps[a].revision, m.gaps[b].revision)
@@ -588,7 +589,7 @@ func (m *mailModel) keepGap(b *modelBox) {
 // overdue returns the message that expires next, if its time has come.
 func (m *mailModel) overdue() (of *modelBox, first *modelMessage) {
 	for _, b := range m.boxes {
-		for _, v := range b.in(MessagePending, MessageDead) {
+		for _, v := range b.in(mail.MessagePending, mail.MessageDead) {
 			if v.until <= m.now && (first == nil || sooner(b, v, of, first)) {
 				of, first = b, v
 			}
@@ -602,12 +603,12 @@ func sooner(b *modelBox, v *modelMessage, c *modelBox, w *modelMessage) bool {
 }
 
 // read answers as State.TimelyMessages does.
-func (m *mailModel) read(who core.Identity, after uint64, limit int, now uint64) MessagePage {
+func (m *mailModel) read(who core.Identity, after uint64, limit int, now uint64) mail.Page {
 	b := m.boxes[who]
-	p := MessagePage{Next: after}
+	p := mail.Page{Next: after}
 	cut, last := false, ^uint64(0)
 	var overdue []uint64
-	for _, v := range b.in(MessagePending) {
+	for _, v := range b.in(mail.MessagePending) {
 		switch {
 		case v.Offset <= after && v.Attempts == 0 || cut:
 		case v.until <= now && m.diesAtExpiry(b, v):
@@ -634,13 +635,13 @@ func (m *mailModel) read(who core.Identity, after uint64, limit int, now uint64)
 	if b != nil {
 		p.Gap = b.gap(after, last, overdue)
 	} else if g := m.gaps[who]; g.To > after {
-		p.Gap = &Gap{max(g.From, after+1), g.To}
+		p.Gap = &mail.Gap{From: max(g.From, after+1), To: g.To}
 	}
 	return p
 }
 
-func (b *modelBox) gap(after, last uint64, lost []uint64) *Gap {
-	for _, v := range b.in(MessageExpired) {
+func (b *modelBox) gap(after, last uint64, lost []uint64) *mail.Gap {
+	for _, v := range b.in(mail.MessageExpired) {
 		lost = append(lost, v.Offset)
 	}
 	if len(b.dropped) > 0 { // of what is forgotten only the bounds are kept
@@ -652,7 +653,7 @@ func (b *modelBox) gap(after, last uint64, lost []uint64) *Gap {
 	if len(lost) == 0 {
 		return nil
 	}
-	return &Gap{slices.Min(lost), slices.Max(lost)}
+	return &mail.Gap{From: slices.Min(lost), To: slices.Max(lost)}
 }
 
 // The state machine and the model have the same results for every command.
@@ -662,7 +663,7 @@ func TestMailIsTheModel(t *testing.T) {
 		limits := drawMailLimits(t)
 		rules := min(rapid.Uint32Range(0, core.LatestRules+2).Draw(t, "rules"), core.LatestRules)
 		s.apply(Position{1, 1}, &Entry{Commands: []Command{&SetRules{Level: rules}, &Serve{Term: 1, Retention: Retention{Mail: limits}}}})
-		m := &mailModel{rules: rules, limits: MailLimits(mail.Limits(limits).WithDefaults()), boxes: make(map[core.Identity]*modelBox), gaps: make(map[core.Identity]modelGap)}
+		m := &mailModel{rules: rules, limits: limits.WithDefaults(), boxes: make(map[core.Identity]*modelBox), gaps: make(map[core.Identity]modelGap)}
 		for _, who := range modelRoom {
 			s.apply(Position{s.core.Index + 1, 1}, &Entry{Commands: []Command{&Grant{NS: who.NS, ID: who.ID, TTL: 10_000, Spec: lease.Spec{Service: "room"}}}})
 			m.revision++
@@ -689,14 +690,14 @@ func TestMailIsTheModel(t *testing.T) {
 func drawRoomMail(t *rapid.T, e *Entry, index uint64) {
 	switch rapid.IntRange(0, 9).Draw(t, "room") {
 	case 0, 1:
-		e.Commands = append(e.Commands, &SetQuotas{Quotas{MailBytes: rapid.SampledFrom([]uint64{3, 5, 0}).Draw(t, "quota") * (messageOverhead + 5)}})
+		e.Commands = append(e.Commands, &SetQuotas{policy.Quotas{MailBytes: rapid.SampledFrom([]uint64{3, 5, 0}).Draw(t, "quota") * (messageOverhead + 5)}})
 	case 2, 3:
-		e.Advance += CopyGraceMS
+		e.Advance += mail.CopyGraceMS
 		fallthrough
 	case 4, 5, 6:
 		e.Commands = append(e.Commands, &Deliver{
 			NS: "a", Service: "room", Message: messageID(100 + int(index)), TTL: 600_000, Strict: drawStrict(t),
-			Body:   Body{Data: make([]byte, rapid.IntRange(0, 9).Draw(t, "size"))},
+			Body:   mail.Body{Data: make([]byte, rapid.IntRange(0, 9).Draw(t, "size"))},
 			Sender: rapid.SampledFrom([]string{"owner:ann", "owner:ann", "token:t", ""}).Draw(t, "sender"),
 		})
 	}
@@ -722,30 +723,30 @@ func compareMail(t *rapid.T, out Outcome, m *mailModel, e *Entry) {
 }
 
 func compareBoxes(t *rapid.T, s *State, m *mailModel) {
-	boxes, floor, weight := mail.CountMailboxes(s.mail), s.LastOffset("", "unused"), s.MailTotals().Bytes
+	boxes, floor, weight := mail.CountMailboxes(s.mail), s.Mail().LastOffset("", "unused"), s.Mail().Totals().Bytes
 	if boxes != len(m.boxes) || floor != m.floor || weight != m.total() {
 		t.Fatalf("%d mailboxes, floor %d, %d bytes, want %d, %d, %d", boxes, floor, weight, len(m.boxes), m.floor, m.total())
 	}
-	senders, _, _ := (&Replica{State: s}).ScanSenders(0, 0, nil)
+	senders, _, _ := s.Mail().ScanSenders(0, nil)
 	for _, u := range senders {
 		if want := m.charged(u.NS, u.Name); u.Bytes != want {
 			t.Fatalf("%+v, want %d bytes", u, want)
 		}
 	}
 	for who, b := range m.boxes {
-		pending, dead := b.in(MessagePending), b.in(MessageDead)
-		want := Mailbox{
+		pending, dead := b.in(mail.MessagePending), b.in(mail.MessageDead)
+		want := mail.Mailbox{
 			Pending: len(pending), Dead: len(dead), Tombstones: len(b.tombstones()), Bytes: bodies(pending), DeadBytes: bodies(dead),
 			Last: b.last, Revision: b.revision,
 		}
 		if len(pending) > 0 {
 			want.Oldest, want.OldestAgeMS = &pending[0].Message, m.now+pending[0].ttl-pending[0].until
 		}
-		if got := s.Mailbox(who.NS, who.ID, m.now); !reflect.DeepEqual(got, want) {
+		if got := s.Mail().Mailbox(who.NS, who.ID, m.now); !reflect.DeepEqual(got, want) {
 			t.Fatalf("mailbox %v is %+v, want %+v", who, got, want)
 		}
 		for n := range 10 {
-			got, ok := s.Message(who.NS, who.ID, messageID(n))
+			got, ok := s.Mail().Message(who.NS, who.ID, messageID(n))
 			if v := b.find(messageID(n)); ok != (v != nil) || ok && got != v.Message {
 				t.Fatalf("message %d of %v is %+v, want %+v", n, who, got, v)
 			}
@@ -757,16 +758,16 @@ func comparePage(t *rapid.T, s *State, m *mailModel) {
 	who := core.Identity{NS: someNS.Draw(t, "read ns"), ID: rapid.SampledFrom([]string{"x", "x", "y"}).Draw(t, "read id")}
 	after, limit := rapid.Uint64Range(0, 9).Draw(t, "after"), rapid.IntRange(1, 4).Draw(t, "limit")
 	now := m.now + rapid.Uint64Range(0, 500).Draw(t, "later")
-	if got, want := s.TimelyMessages(who.NS, who.ID, after, limit, now), m.read(who, after, limit, now); !reflect.DeepEqual(got, want) {
+	if got, want := s.Mail().TimelyMessages(who.NS, who.ID, after, limit, now), m.read(who, after, limit, now); !reflect.DeepEqual(got, want) {
 		t.Fatalf("%d of %v after %d:\n%+v, gap %v, want\n%+v, gap %v", limit, who, after, got, got.Gap, want, want.Gap)
 	}
-	var want []Message
-	for _, v := range m.boxes[who].in(MessageDead) {
+	var want []mail.Message
+	for _, v := range m.boxes[who].in(mail.MessageDead) {
 		if v.Offset > after && len(want) < limit {
 			want = append(want, v.Message)
 		}
 	}
-	if got := s.DeadLetters(who.NS, who.ID, after, limit); !slices.Equal(got, want) {
+	if got := s.Mail().DeadLetters(who.NS, who.ID, after, limit); !slices.Equal(got, want) {
 		t.Fatalf("dead letters of %v: %+v, want %+v", who, got, want)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 func TestAckUpToEndsANackedMessageOnlyAfterItsRedelivery(t *testing.T) {
@@ -13,7 +14,7 @@ func TestAckUpToEndsANackedMessageOnlyAfterItsRedelivery(t *testing.T) {
 	nack := &Nack{NS: "ns", ID: "m", Messages: messageIDs(1)}
 	read := func() *Redeliver {
 		b.passTime(time.Second)
-		return b.r.Redelivery("ns", "m", b.r.Messages("ns", "m", 0, 10, b.r.core.ClusterMS).Messages)
+		return b.r.Redelivery("ns", "m", b.r.Mail().Messages("ns", "m", 0, 10, b.r.core.ClusterMS).Messages)
 	}
 	wantAcked := func(when string, want int) {
 		t.Helper()
@@ -22,7 +23,7 @@ func TestAckUpToEndsANackedMessageOnlyAfterItsRedelivery(t *testing.T) {
 		}
 		b.check()
 	}
-	first := &Redeliver{NS: "ns", ID: "m", Deliveries: []Delivery{{1, 1}}}
+	first := &Redeliver{NS: "ns", ID: "m", Deliveries: []mail.Delivery{{Offset: 1, Attempts: 1}}}
 
 	b.wantCode(core.OK, nack)
 	if read() != nil {

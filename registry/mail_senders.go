@@ -1,24 +1,12 @@
 package registry
 
 import (
-	"cmp"
 	"encoding/binary"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
-
-// The prefixes of a sender. Mail without a sender is charged to "".
-const (
-	SenderOwner = mail.SenderOwner // the owner of a ticket; see LimitOwnerMail
-	SenderToken = "token:"         // the id of a token
-	SenderFrom  = "from:"          // Body.From, if the request had no credential
-)
-
-// ChargeOverhead is what a sender is charged for a message or a copy besides its body. The charge is
-// never less than what the message counts against MailLimits.TotalBytes.
-const ChargeOverhead = mail.ChargeOverhead
 
 // rulesWithSender returns the rules level of a command that needs the given one without a sender.
 func rulesWithSender(level uint32, sender string) uint32 {
@@ -46,16 +34,6 @@ func (r *reader) sender(present bool) (sender string) {
 	return sender
 }
 
-const (
-	// DefaultOwnerMail is the limit of LimitOwnerMail until one sets another. It holds the largest
-	// message, with a copy for each of MaxRecipients.
-	DefaultOwnerMail = 64 << 20
-	// NoOwnerMailLimit turns that limit off.
-	NoOwnerMailLimit = mail.NoOwnerLimit
-	// CopyGraceMS is how long after a send no other send drops its copies, in cluster time.
-	CopyGraceMS = mail.CopyGraceMS
-)
-
 // LimitOwnerMail limits the mail that is charged to each sender with the prefix SenderOwner.
 //
 // Recipients decide how many copies a message has and how long they stay, so a refusal would let them
@@ -67,7 +45,7 @@ const (
 //     OwnerWaitingFull;
 //   - its own copies do not fit beside these originals: OwnerMailTooLarge.
 //
-// The sender's copies give way in the same manner to Quotas.MailBytes and MailLimits.TotalBytes, whose
+// The sender's copies give way in the same manner to Quotas.MailBytes and Limits.TotalBytes, whose
 // codes then replace OwnerMailFull. If dropping all of them would not be enough, none is dropped.
 //
 // Half of the limit also bounds what the devices of one owner receive.
@@ -90,18 +68,12 @@ func (*LimitOwnerMail) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *LimitOwnerMail) apply(s *State) Result {
-	s.policy.Limits.OwnerMail = c.Bytes
+	s.policy.Limits().OwnerMail = c.Bytes
 	return s.unchangedResult(core.OK)
 }
 
-// OwnerMailLimit returns the limit of LimitOwnerMail, in bytes. It has no effect below SenderRules.
-func (s *State) OwnerMailLimit() uint64 { return cmp.Or(s.policy.Limits.OwnerMail, DefaultOwnerMail) }
-
-// MaxDeleted is how many messages and copies one DeleteMail ends. It is part of the rules.
-const MaxDeleted = mail.MaxDeleted
-
 // DeleteMail makes pending messages and dead letters expire at once, so readers see a gap. It ends
-// at most MaxDeleted; MailResult.Acked counts them, and MailResult.Pending those that are left for
+// at most MaxDeleted; Effect.Acked counts them, and Effect.Pending those that are left for
 // another command. The first of Mailbox, Owner and Sender that is not empty selects the mail.
 //
 // The codes are OK, Busy, NoMessage and RulesTooOld.
@@ -110,9 +82,9 @@ type DeleteMail struct {
 	Mailbox string // the mail of this id
 	Owner   string // the mail that waits for this owner, and that in the mailboxes of its devices
 	Sender  string // the mail that is charged to this sender, with all copies
-	// Message, unless it is nil, selects one message to Owner with its copies. MailResult.Message then has its
+	// Message, unless it is nil, selects one message to Owner with its copies. Effect.Message then has its
 	// state, which stays MessageAcked if a device was faster. It needs FleetRules.
-	Message *MessageID
+	Message *mail.MessageID
 }
 
 func (c *DeleteMail) rules() uint32 {
@@ -136,7 +108,7 @@ func (c *DeleteMail) encode(dst []byte) []byte {
 }
 
 func (*DeleteMail) decode(r *reader, kind commandKind) Command {
-	var message *MessageID
+	var message *mail.MessageID
 	if kind == kindDeleteMessage {
 		message = new(r.messageID())
 	}
@@ -145,7 +117,7 @@ func (*DeleteMail) decode(r *reader, kind commandKind) Command {
 
 func (c *DeleteMail) apply(s *State) Result {
 	if c.Message != nil {
-		return newMailResult(s.mail.Cancel(c.NS, c.Owner, mail.MessageID(*c.Message)))
+		return newMailResult(s.mail.Cancel(c.NS, c.Owner, *c.Message))
 	}
 	return newMailResult(s.mail.Delete(c.NS, c.Mailbox, c.Owner, c.Sender))
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 var someSender = rapid.SampledFrom([]string{"", "", "", "owner:ann", "owner:ann", "token:t"})
@@ -26,11 +28,11 @@ func drawSenderCommand(t *rapid.T, ns, id string) Command {
 	case 2:
 		return &DeleteMail{NS: ns, Sender: someSender.Draw(t, "sender")}
 	}
-	return &LimitOwnerMail{Bytes: rapid.SampledFrom([]uint64{5 * ChargeOverhead, 3 * ChargeOverhead, 0}).Draw(t, "limit")}
+	return &LimitOwnerMail{Bytes: rapid.SampledFrom([]uint64{5 * mail.ChargeOverhead, 3 * mail.ChargeOverhead, 0}).Draw(t, "limit")}
 }
 
 // each is the charge for a message or copy of toOwner and toRoom.
-const each = 10 + ChargeOverhead
+const each = 10 + mail.ChargeOverhead
 
 // newSenderMail returns a bench on which an owner may have that many messages and copies.
 func newSenderMail(t *testing.T, messages uint64) ownerMail {
@@ -53,9 +55,9 @@ func (b ownerMail) enter(owner string, ids ...string) {
 }
 
 // uses checks the number of messages of each name that a scan finds.
-func (b ownerMail) uses(scan func(*Replica, int, time.Duration, []MailUsage) ([]MailUsage, int, bool), want string) {
+func (b ownerMail) uses(scan func(*mail.Reader, int, []mail.Usage) ([]mail.Usage, int, bool), want string) {
 	b.t.Helper()
-	found, _, _ := scan(b.r, 0, 0, nil)
+	found, _, _ := scan(b.r.Mail(), 0, nil)
 	var got []string
 	for _, u := range found {
 		got = append(got, fmt.Sprint(u.Name, "=", u.Messages))
@@ -70,19 +72,19 @@ func (b ownerMail) uses(scan func(*Replica, int, time.Duration, []MailUsage) ([]
 
 func (b ownerMail) charges(want string) {
 	b.t.Helper()
-	b.uses((*Replica).ScanSenders, want)
+	b.uses((*mail.Reader).ScanSenders, want)
 }
 
 func (b ownerMail) hasGap(id string, want bool) {
 	b.t.Helper()
-	if gap := b.r.Messages("ns", id, 0, 100, b.r.core.ClusterMS).Gap; (gap != nil) != want {
+	if gap := b.r.Mail().Messages("ns", id, 0, 100, b.r.core.ClusterMS).Gap; (gap != nil) != want {
 		b.t.Fatalf("%s sees the gap %v", id, gap)
 	}
 }
 
 func TestChargeLastsAsLongAsTheCopy(t *testing.T) {
 	b := newSenderMail(t, 100)
-	b.limits(MailLimits{MaxAttempts: 1})
+	b.limits(mail.Limits{MaxAttempts: 1})
 	b.enter("bob", "phone", "tab", "desk")
 	brief := sentBy("token:t", toRoom(1))
 	brief.TTL = 60_000
@@ -91,7 +93,7 @@ func TestChargeLastsAsLongAsTheCopy(t *testing.T) {
 	b.deliver(toOwner("cy", 3), 0, 0)
 	b.enter("bob", "late")
 	b.charges("=1 owner:ann=5 token:t=3")
-	b.uses((*Replica).ScanRecipients, "bob=1 bob=1 bob=2 bob=2 bob=2 cy=1")
+	b.uses((*mail.Reader).ScanRecipients, "bob=1 bob=1 bob=2 bob=2 bob=2 cy=1")
 
 	b.expect(core.OK, &Nack{NS: "ns", ID: "tab", Messages: messageIDs(2)})
 	b.restart(b.saved(), Restoration{At: Position{b.at.Index + 1, 1}, ClusterID: "other"})
@@ -119,7 +121,7 @@ func TestIdleRecipientsCannotSilenceASender(t *testing.T) {
 	b.deliver(sentBy("owner:bob", toRoom(50)), 4, 0)
 	b.acknowledge("bob", 2, 50)
 
-	b.passTime(CopyGraceMS * time.Millisecond)
+	b.passTime(mail.CopyGraceMS * time.Millisecond)
 	b.reload()
 	b.deliver(sentBy("owner:ann", toRoom(3)), 4, 0)
 	b.shows("e1", 2, 50, 3)
@@ -132,8 +134,8 @@ func TestIdleRecipientsCannotSilenceASender(t *testing.T) {
 func TestOwnCopiesGiveWayToSharedLimits(t *testing.T) {
 	const nine = 9 * (10 + messageOverhead)
 	for full, limit := range map[core.Code]Command{
-		core.OverQuota:   &SetQuotas{Quotas{MailBytes: nine}},
-		core.MailboxFull: &Serve{Term: 1, ClusterID: "c", Retention: Retention{Mail: MailLimits{TotalBytes: nine + 3*mailboxOverhead}}},
+		core.OverQuota:   &SetQuotas{policy.Quotas{MailBytes: nine}},
+		core.MailboxFull: &Serve{Term: 1, ClusterID: "c", Retention: Retention{Mail: mail.Limits{TotalBytes: nine + 3*mailboxOverhead}}},
 	} {
 		b := newSenderMail(t, 100)
 		b.expect(core.OK, limit)
@@ -144,7 +146,7 @@ func TestOwnCopiesGiveWayToSharedLimits(t *testing.T) {
 		}
 		b.expect(full, sentBy("owner:ann", toRoom(5))) // within the grace period
 
-		b.passTime(CopyGraceMS * time.Millisecond)
+		b.passTime(mail.CopyGraceMS * time.Millisecond)
 		b.reload()
 		large := sentBy("owner:ann", toRoom(5))
 		large.Body.Data = make([]byte, 200)
@@ -162,10 +164,10 @@ func TestOwnCopiesGiveWayToSharedLimits(t *testing.T) {
 
 func TestDropThatEmptiesARecipientFreesNoMailbox(t *testing.T) {
 	b := newSenderMail(t, 100)
-	b.limits(MailLimits{TotalBytes: 3 * each})
+	b.limits(mail.Limits{TotalBytes: 3 * each})
 	b.enter("eve", "e1", "e2", "e3")
 	b.deliver(sentBy("owner:ann", toRoom(1)), 3, 0)
-	b.passTime(CopyGraceMS * time.Millisecond)
+	b.passTime(mail.CopyGraceMS * time.Millisecond)
 	b.deliver(sentBy("owner:ann", toRoom(2)), 3, 0)
 	b.charges("owner:ann=3")
 }
@@ -181,7 +183,7 @@ func TestOwnerMailRefusals(t *testing.T) {
 	for n := range 5 {
 		b.deliver(sentBy("token:t", toRoom(10+n)), 3, 0)
 	}
-	b.expect(core.OK, &LimitOwnerMail{Bytes: NoOwnerMailLimit})
+	b.expect(core.OK, &LimitOwnerMail{Bytes: mail.NoOwnerLimit})
 	b.deliver(sentBy("owner:ann", toRoom(4)), 3, 0)
 	b.charges("owner:ann=5 token:t=15")
 }
@@ -230,7 +232,7 @@ func TestIdleDevicesOfATicketShareALimit(t *testing.T) {
 
 func TestOwnerMailHasNoLimitBelowSenderRules(t *testing.T) {
 	b, eve := newOwnerMail(t), ticketid.Prefix("eve")
-	b.r.policy.Limits.OwnerMail = 2 * each // stands for a default that is quickly reached
+	b.r.policy.Limits().OwnerMail = 2 * each // stands for a default that is quickly reached
 	b.enter("eve", eve+"1", eve+"2")
 	for n := range 3 {
 		b.deliver(toRoom(n+1), 2, 0)
@@ -252,7 +254,7 @@ func TestDeleteMailSelects(t *testing.T) {
 		{DeleteMail{}, 0, "=1 owner:ann=4 token:t=2"},
 	} {
 		b := newSenderMail(t, 100)
-		b.limits(MailLimits{MaxAttempts: 1})
+		b.limits(mail.Limits{MaxAttempts: 1})
 		b.enter("bob", "phone")
 		b.enter("cy", "other")
 		b.deliver(sentBy("owner:ann", toOwner("bob", 1)), 1, 0)
@@ -276,10 +278,10 @@ func TestDeleteMailSelects(t *testing.T) {
 // crowdedBench has more copies from one sender than one entry may drop.
 func crowdedBench(t *testing.T) (b ownerMail, copies int) {
 	b = newSenderMail(t, 1<<20)
-	for i := range MaxRecipients {
+	for i := range mail.MaxRecipients {
 		b.entry(&Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 10_000, Spec: lease.Spec{Service: "room"}})
 	}
-	for ; copies <= deliverSteps+MaxDeleted; copies += MaxRecipients {
+	for ; copies <= deliverSteps+mail.MaxDeleted; copies += mail.MaxRecipients {
 		b.entry(sentBy("owner:ann", toRoom(copies+1)))
 	}
 	return b, copies
@@ -287,23 +289,23 @@ func crowdedBench(t *testing.T) (b ownerMail, copies int) {
 
 func TestDeleteMailDoesBoundedWork(t *testing.T) {
 	b, copies := crowdedBench(t)
-	results := b.entry(slices.Repeat([]Command{&DeleteMail{NS: "ns", Sender: "owner:ann"}}, deliverSteps/MaxDeleted+1)...).Results
-	if first, last := results[0].Mail, results[len(results)-1]; first.Acked != MaxDeleted || first.Pending != copies-MaxDeleted || last.Code != core.Busy {
+	results := b.entry(slices.Repeat([]Command{&DeleteMail{NS: "ns", Sender: "owner:ann"}}, deliverSteps/mail.MaxDeleted+1)...).Results
+	if first, last := results[0].Mail, results[len(results)-1]; first.Acked != mail.MaxDeleted || first.Pending != copies-mail.MaxDeleted || last.Code != core.Busy {
 		t.Errorf("the first command did %+v, the last has code %d", first, last.Code)
 	}
-	for n := range MaxDeleted + 1 {
-		b.entry(&Send{NS: "ns", ID: "job", Message: MessageID{byte(n), byte(n >> 8)}, TTL: 1 << 30})
+	for n := range mail.MaxDeleted + 1 {
+		b.entry(&Send{NS: "ns", ID: "job", Message: mail.MessageID{byte(n), byte(n >> 8)}, TTL: 1 << 30})
 	}
-	if done := b.expect(core.OK, &DeleteMail{NS: "ns", Mailbox: "job"}).Mail; done.Acked != MaxDeleted || done.Pending != 1 {
+	if done := b.expect(core.OK, &DeleteMail{NS: "ns", Mailbox: "job"}).Mail; done.Acked != mail.MaxDeleted || done.Pending != 1 {
 		t.Errorf("of a mailbox: %+v", done)
 	}
 }
 
 func TestLoweredLimitIsReachedInSteps(t *testing.T) {
 	b, _ := crowdedBench(t)
-	b.entry(&LimitOwnerMail{Bytes: MaxRecipients * each})
-	b.passTime(CopyGraceMS * time.Millisecond)
+	b.entry(&LimitOwnerMail{Bytes: mail.MaxRecipients * each})
+	b.passTime(mail.CopyGraceMS * time.Millisecond)
 	b.expect(core.Busy, sentBy("owner:ann", toRoom(7)))
-	b.deliver(sentBy("owner:ann", toRoom(7)), MaxRecipients, 0)
+	b.deliver(sentBy("owner:ann", toRoom(7)), mail.MaxRecipients, 0)
 	b.charges("owner:ann=1000")
 }

@@ -7,8 +7,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -17,10 +17,10 @@ var someRecipient = rapid.SampledFrom([]string{"ann", "ann", "bob", ""})
 func drawDeliver(t *rapid.T) Command {
 	return &Deliver{
 		Strict: drawStrict(t),
-		After:  rapid.SampledFrom([]MessageID{{}, {}, {}, messageID(1)}).Draw(t, "after"),
+		After:  rapid.SampledFrom([]mail.MessageID{{}, {}, {}, messageID(1)}).Draw(t, "after"),
 		NS:     rapid.SampledFrom([]string{"a", "a", "a", "b"}).Draw(t, "ns"), Owner: someRecipient.Draw(t, "owner"), Service: someService.Draw(t, "service"),
 		Message: drawMessageID(t), TTL: rapid.SampledFrom([]uint64{60_000, 60_000, 3000, 0}).Draw(t, "ttl"),
-		Body: Body{From: "f", Data: []byte("xyz")}, Sender: someSender.Draw(t, "sender"),
+		Body: mail.Body{From: "f", Data: []byte("xyz")}, Sender: someSender.Draw(t, "sender"),
 	}
 }
 
@@ -52,7 +52,7 @@ func TestDevicesGetTheMailOfTheirOwner(t *testing.T) {
 		e := Entry{Commands: []Command{&SetRules{Level: rapid.SampledFrom([]uint32{core.SenderRules, core.PresenceRules}).Draw(t, "rules")}, serve}}
 		if tight {
 			serve.Retention.Mail = drawMailLimits(t)
-			e.Commands = append(e.Commands, &LimitOwnerMail{Bytes: 5 * ChargeOverhead})
+			e.Commands = append(e.Commands, &LimitOwnerMail{Bytes: 5 * mail.ChargeOverhead})
 		}
 		var twin *Replica // loaded at the last restart
 		for i := range rapid.Uint64Range(5, 40).Draw(t, "entries") {
@@ -85,8 +85,8 @@ func TestDevicesGetTheMailOfTheirOwner(t *testing.T) {
 func checkDevices(t *rapid.T, d *disk, s *State, complete bool) {
 	for _, id := range []string{"x", "y", "z", "zz"} {
 		l, alive := s.Leases().Get("a", id)
-		for _, m := range slices.Concat(s.Messages("a", id, 0, 100, 1<<62).Messages, s.DeadLetters("a", id, 0, 100)) {
-			body, err := DecodeBody(d.record(s, record.KindBody, m.Key))
+		for _, m := range slices.Concat(s.Mail().Messages("a", id, 0, 100, 1<<62).Messages, s.Mail().DeadLetters("a", id, 0, 100)) {
+			body, err := mail.DecodeBody(d.record(s, record.KindBody, m.Key))
 			if err != nil || body.Owner != "" && body.Owner != l.Spec.Owner || body.Service != "" && !alive {
 				t.Fatalf("%s, of owner %q, reads %+v (%v)", id, l.Spec.Owner, body, err)
 			}
@@ -94,8 +94,8 @@ func checkDevices(t *rapid.T, d *disk, s *State, complete bool) {
 		if !complete || mail.IsBehind(s.mail, "a", id) {
 			continue
 		}
-		for _, m := range s.Messages("a", ownerMailbox+l.Spec.Owner, 0, 100, 0).Messages {
-			if _, known := s.Message("a", id, m.ID); !known {
+		for _, m := range s.Mail().Messages("a", ownerMailbox+l.Spec.Owner, 0, 100, 0).Messages {
+			if _, known := s.Mail().Message("a", id, m.ID); !known {
 				t.Fatalf("%s lacks %+v, which waits for %s", id, m, l.Spec.Owner)
 			}
 		}

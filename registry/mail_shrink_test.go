@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -31,7 +32,7 @@ func TestDeletedMailReturnsItsMemory(t *testing.T) {
 		t.Errorf("got %d bytes for each copy, want at most 120", got)
 	}
 
-	b.limits(MailLimits{Tombstones: 10})
+	b.limits(mail.Limits{Tombstones: 10})
 	for i := 5; i < members; i++ {
 		b.entry(&DeleteMail{NS: "ns", Mailbox: fmt.Sprint("m", i)})
 	}
@@ -43,7 +44,7 @@ func TestDeletedMailReturnsItsMemory(t *testing.T) {
 	if got := flushedHeap() - empty; got > full/2 {
 		t.Errorf("got %d bytes after the deletion of most mail, want less than half of %d", got, full)
 	}
-	if got := len(b.r.Messages("ns", "m0", 0, 1000, b.r.core.ClusterMS).Messages); got != messages {
+	if got := len(b.r.Mail().Messages("ns", "m0", 0, 1000, b.r.core.ClusterMS).Messages); got != messages {
 		t.Errorf("got %d messages in a mailbox that was not deleted, want %d", got, messages)
 	}
 	b.check()

@@ -9,11 +9,12 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 func drawStrict(t *rapid.T) bool { return rapid.IntRange(0, 3).Draw(t, "strict") == 3 }
 
-func newStrictMail(t *testing.T, limits MailLimits) ownerMail {
+func newStrictMail(t *testing.T, limits mail.Limits) ownerMail {
 	b := newOwnerMail(t)
 	b.expect(core.RulesTooOld, strictly(toOwner("valve", 1)))
 	b.entry(&SetRules{Level: core.StrictRules})
@@ -27,7 +28,7 @@ func strictly(c *Deliver) *Deliver {
 }
 
 func TestStrictMessageHoldsBackEachDeviceSeparately(t *testing.T) {
-	b := newStrictMail(t, MailLimits{})
+	b := newStrictMail(t, mail.Limits{})
 	b.expect(core.OK, deviceGrant("a", "valve"))
 	b.deliver(strictly(toOwner("valve", 1)), 1, 0)
 	b.deliver(toOwner("valve", 2), 1, 0)
@@ -44,7 +45,7 @@ func TestFailedStrictMessageDoesNotReachTheNextDevice(t *testing.T) {
 		"deleted": &DeleteMail{NS: "ns", Mailbox: "a"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newStrictMail(t, MailLimits{MaxAttempts: 1})
+			b := newStrictMail(t, mail.Limits{MaxAttempts: 1})
 			b.expect(core.OK, deviceGrant("a", "valve"))
 			b.deliver(strictly(toOwner("valve", 1)), 1, 0)
 			b.expect(core.OK, fail)
@@ -67,7 +68,7 @@ func TestNothingOvertakesAStrictMessageThatDidNotFit(t *testing.T) {
 		"delete": &DeleteMail{NS: "ns", Mailbox: "m"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newStrictMail(t, MailLimits{Bytes: 15})
+			b := newStrictMail(t, mail.Limits{Bytes: 15})
 			b.expect(core.OK, deviceGrant("m", "valve"))
 			b.expect(core.OK, newSend(9))
 			b.deliver(strictly(toOwner("valve", 1)), 0, 1)
@@ -82,7 +83,7 @@ func TestNothingOvertakesAStrictMessageThatDidNotFit(t *testing.T) {
 }
 
 func TestMessageIsRefusedBeforeItsPredecessor(t *testing.T) {
-	b := newStrictMail(t, MailLimits{})
+	b := newStrictMail(t, mail.Limits{})
 	direct, room := newSend(2), toRoom(2)
 	direct.After, room.After = messageID(1), messageID(1)
 	b.wantCode(core.NoMessage, direct, room)
@@ -90,7 +91,7 @@ func TestMessageIsRefusedBeforeItsPredecessor(t *testing.T) {
 }
 
 func TestMailboxRecordsLostRoomMessages(t *testing.T) {
-	b := newStrictMail(t, MailLimits{Messages: 1, MaxAttempts: 1})
+	b := newStrictMail(t, mail.Limits{Messages: 1, MaxAttempts: 1})
 	device := b.expect(core.OK, deviceGrant("m", "ann"))
 	b.join("m.1", device)
 	misses := func(want []string, commands ...Command) {
@@ -99,7 +100,7 @@ func TestMailboxRecordsLostRoomMessages(t *testing.T) {
 		b.wantCode(core.OK, commands...)
 		b.check()
 		var got []string
-		for _, m := range b.r.MailMisses("ns", "m", before) {
+		for _, m := range b.r.Mail().Misses("ns", "m", before) {
 			got = append(got, m.Service)
 		}
 		if !slices.Equal(got, want) {
@@ -123,7 +124,7 @@ func TestMailboxRecordsLostRoomMessages(t *testing.T) {
 }
 
 func TestOnlyAcksThatHoldNothingUpWaitForTheCrowd(t *testing.T) {
-	b := newStrictMail(t, MailLimits{})
+	b := newStrictMail(t, mail.Limits{})
 	for i := range 100 {
 		b.entry(&Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 10_000, Spec: lease.Spec{Service: "room", OnClose: lease.OnClose{Leaves: i == 0}}})
 	}

@@ -7,7 +7,7 @@ import "time"
 //
 // Replicas know no disks, and would differ if they did. So while there are too many tombstones, the leader
 // shortens their age until the excess is too old, and afterwards restores it. Every rules level applies that
-// alike. A lower MailLimits.TotalBytes would trim them too, but would also refuse messages that fit the disk.
+// alike. A lower Limits.TotalBytes would trim them too, but would also refuse messages that fit the disk.
 func (r *Replica) FitTombstones(mono time.Duration, configured Retention, capacity uint64) *Serve {
 	term, serving := r.Serving()
 	if !serving {

@@ -26,7 +26,7 @@ func (b *bench) deliver(m sentMessage) {
 }
 
 func (b *bench) remembers(m sentMessage) bool {
-	_, known := b.r.Message("ns", m.mailbox, messageID(m.number))
+	_, known := b.r.Mail().Message("ns", m.mailbox, messageID(m.number))
 	return known
 }
 

@@ -34,12 +34,9 @@ func (*LimitNamespaces) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *LimitNamespaces) apply(s *State) Result {
-	s.policy.Limits.MaxNamespaces = c.Max
+	s.policy.Limits().MaxNamespaces = c.Max
 	return s.unchangedResult(core.OK)
 }
-
-// MaxNamespaces returns the limit that LimitNamespaces has set.
-func (s *State) MaxNamespaces() uint32 { return s.policy.Limits.MaxNamespaces }
 
 // AdmitsNamespace reports whether LimitNamespaces allows a lease or message in ns.
 func (s *State) AdmitsNamespace(ns string) bool { return !s.overNamespaceLimit(ns) }
@@ -47,7 +44,7 @@ func (s *State) AdmitsNamespace(ns string) bool { return !s.overNamespaceLimit(n
 // overNamespaceLimit reports whether a lease or message in ns would open one ad hoc namespace
 // too many.
 func (s *State) overNamespaceLimit(ns string) bool {
-	limit, blocked := s.policy.Limits.MaxNamespaces, s.locks.BlockedByNamespace()
+	limit, blocked := s.policy.MaxNamespaces(), s.locks.BlockedByNamespace()
 	if limit == 0 || s.leases.HasNamespace(ns) || s.mail.UsesNamespace(ns) || blocked[ns] > 0 || !s.isAdHoc(ns) {
 		return false
 	}
@@ -77,7 +74,3 @@ func (s *State) overNamespaceLimit(ns string) bool {
 func (s *State) isAdHoc(ns string) bool {
 	return ns != defaultNamespace && !s.policy.IsBound(ns) && !isHidden(ns)
 }
-
-// BoundNamespaces returns the number of namespaces to which tokens or ticket keys are bound, not
-// counting revoked ones.
-func (s *State) BoundNamespaces() int { return s.policy.BoundNamespaces() }

@@ -16,7 +16,7 @@ func TestAdHocNamespacesAreLimited(t *testing.T) {
 	b.wantCode(core.RulesTooOld, &LimitNamespaces{Max: 2})
 	b.wantCode(core.OK, &SetRules{Level: core.NamespaceRules}, &LimitNamespaces{Max: 2}, token)
 	b.wantCode(core.OK, grant("a", "1"), send("a"), send("b"))
-	b.restart(b.saved(), Restoration{Policy: b.r.Policy()})
+	b.restart(b.saved(), Restoration{Policy: b.r.Policy().Snapshot()})
 	b.wantCode(core.OverQuota, grant("c", "1"), send("c"))
 	b.wantCode(core.OK, grant("a", "2"), grant("default", "1"), grant("shop", "1"))
 

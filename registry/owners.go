@@ -4,12 +4,9 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 )
-
-// MaxDevices is how many devices an owner may have. It bounds the work of a message to it.
-const MaxDevices = mail.MaxDevices
 
 // noteSighting records that a device is ending, or turning invisible, with the current revision. One that
 // expires was last heard from at its last renewal, which may be before another device of the owner left.
@@ -37,7 +34,7 @@ func (s *State) overOwnerLimit(c *Grant) bool {
 	}
 	o, same := s.owners.Find(c.NS, c.Spec.Owner), old.Owner == c.Spec.Owner
 	return c.OwnerLimit > 0 && o.Leases >= int(c.OwnerLimit) && !same ||
-		c.Spec.IsDevice() && len(o.Devices) >= MaxDevices && !(same && old.IsDevice())
+		c.Spec.IsDevice() && len(o.Devices) >= mail.MaxDevices && !(same && old.IsDevice())
 }
 
 // notePresence says in an event, which has been applied, whether an owner came, went or has another status.

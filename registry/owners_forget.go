@@ -6,7 +6,7 @@ import (
 )
 
 // ForgetOwner deletes the mail that waits for an offline owner, and then its last-seen time and its chosen
-// status. MailResult counts as for DeleteMail. While mail is left for another command, the owner stays
+// status. Effect counts as for DeleteMail. While mail is left for another command, the owner stays
 // listed, so that an operator sees that the work is unfinished. There is no event.
 //
 // The codes are OK, Duplicate if the owner had no last-seen time, Taken with its oldest device if it has

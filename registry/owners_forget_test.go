@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // newRetiredValve returns a bench on which the owner valve is offline, with one waiting message and one in its mailbox.
@@ -74,7 +75,7 @@ func TestForgettingSparesTheMailboxOfAnotherLease(t *testing.T) {
 func TestOwnerStaysListedUntilItsMailIsGone(t *testing.T) {
 	b := newRetiredValve(t)
 	var sends []Command
-	for n := range MaxDeleted {
+	for n := range mail.MaxDeleted {
 		sends = append(sends, &Send{NS: "ns", ID: "valve", Message: messageID(3 + n), TTL: 3_600_000})
 	}
 	b.entry(sends...)

@@ -8,8 +8,8 @@ import (
 
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/bans"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func newPeopleBench(t testing.TB) *bench { return newBenchAt(t, &SetRules{Level: core.PeopleRules}) }
@@ -19,7 +19,7 @@ func choosing(l *lease.Lease, c Choice) *Patch {
 }
 
 func banOf(owner, room string, until int64) *PutBan {
-	return &PutBan{Ban: Ban{Key: BanKey{NS: "ns", Owner: owner, Room: room}, IssuedBefore: 1, Until: until}}
+	return &PutBan{Ban: policy.Ban{BanKey: policy.BanKey{NS: "ns", Owner: owner, Room: room}, IssuedBefore: 1, Until: until}}
 }
 
 func drawPeopleCommand(t *rapid.T, s *State) Command {
@@ -152,20 +152,20 @@ func TestBanEvictsOnlyTheLeasesOfTicketsThatItCovers(t *testing.T) {
 
 func TestBansAreLimitedAndForgotten(t *testing.T) {
 	b := newPeopleBench(t)
-	for i := range MaxOwnerBans {
+	for i := range policy.MaxOwnerBans {
 		b.entry(banOf("ann", fmt.Sprint(i), 0))
 	}
-	got := b.entry(banOf("ann", "more", 0), banOf("ann", "0", 0), banOf("ann", "", b.r.core.Wall+10*bans.KeepMS)).Results
+	got := b.entry(banOf("ann", "more", 0), banOf("ann", "0", 0), banOf("ann", "", b.r.core.Wall+10*policy.KeepKickMS)).Results
 	if got[0].Code != core.OverQuota || got[1].Code != core.OK || got[2].Code != core.OK {
 		t.Errorf("at the limit: %+v", got)
 	}
-	b.r.core.ClusterMS += bans.KeepMS
-	for b.r.bans.Overdue(b.r.core.ClusterMS) {
+	b.r.core.ClusterMS += policy.KeepKickMS
+	for b.r.policy.BanRecords().Overdue(b.r.core.ClusterMS) {
 		b.entry()
 	}
 	b.check()
 	b.reload()
-	if left := b.r.BansOf("ns", "ann"); len(left) != 1 || left[0].Room != "" {
+	if left := b.r.Policy().BansOf("ns", "ann"); len(left) != 1 || left[0].Room != "" {
 		t.Errorf("after an hour: %v", left)
 	}
 }
@@ -174,10 +174,10 @@ func TestRestoreLiftsNoBan(t *testing.T) {
 	backup, cluster := newPeopleBench(t), newPeopleBench(t)
 	backup.entry(banOf("ann", "", 1), banOf("bob", "", 2))
 	cluster.entry(banOf("bob", "", 3), banOf("eve", "", 4))
-	backup.r.Restart(Restoration{At: backup.at, Policy: cluster.r.Policy()})
+	backup.r.Restart(Restoration{At: backup.at, Policy: cluster.r.Policy().Snapshot()})
 	backup.check()
 	var got []int64
-	for b := range backup.r.BansFrom(BanKey{}) {
+	for b := range backup.r.Policy().BansFrom(policy.BanKey{}) {
 		got = append(got, b.Until)
 	}
 	if fmt.Sprint(got) != "[1 3 4]" {

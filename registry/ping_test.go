@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func drawPing(t *rapid.T) Command {
@@ -151,7 +152,7 @@ func TestEveryFailedPingMakesAnEvent(t *testing.T) {
 	b.ping(Ping{})
 	fail(Ping{}, "[left]")
 
-	b.commit(&SetQuotas{Quotas{Leases: 1}}, &Grant{NS: "ns", ID: "other", TTL: 1000})
+	b.commit(&SetQuotas{policy.Quotas{Leases: 1}}, &Grant{NS: "ns", ID: "other", TTL: 1000})
 	if r, _ := b.ping(Ping{}); r.Code != core.OverQuota {
 		t.Errorf("a new lease beyond the quota: code %d", r.Code)
 	}

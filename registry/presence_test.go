@@ -14,6 +14,8 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/owners"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func newPresenceBench(t testing.TB) *bench {
@@ -147,7 +149,7 @@ func TestGrantsWithTiesThatAreRefused(t *testing.T) {
 			t.Errorf("grant %d: code %d, want %d", i, r.Code, c.want)
 		}
 	}
-	b.entry(&SetQuotas{Quotas{Leases: 2}})
+	b.entry(&SetQuotas{policy.Quotas{Leases: 2}})
 	if r := b.entry(childOf(parent, "x", "")).Results[0]; r.Code != core.OverQuota {
 		t.Errorf("beyond the quota: code %d", r.Code)
 	}
@@ -161,11 +163,11 @@ func TestGrantsWithTiesThatAreRefused(t *testing.T) {
 
 func TestAnOwnerHasAtMostMaxDevices(t *testing.T) {
 	b, batch := newPresenceBench(t), new(GrantBatch)
-	for i := range MaxDevices + 1 {
+	for i := range mail.MaxDevices + 1 {
 		batch.Grants = append(batch.Grants, *deviceOf("ann", fmt.Sprint("d", i)))
 	}
-	if beats := b.entry(batch).Results[0].Beats; beats[MaxDevices-1].Code != core.OK || beats[MaxDevices].Code != core.OverOwnerLimit {
-		t.Errorf("the last outcomes are %+v", beats[MaxDevices-1:])
+	if beats := b.entry(batch).Results[0].Beats; beats[mail.MaxDevices-1].Code != core.OK || beats[mail.MaxDevices].Code != core.OverOwnerLimit {
+		t.Errorf("the last outcomes are %+v", beats[mail.MaxDevices-1:])
 	}
 	b.mustGrant(deviceOf("ann", "d0"))
 }

@@ -180,7 +180,7 @@ func (g *guard) countLeases(s *scope) (living, held int) {
 	if s.Service != "" {
 		return living, held
 	}
-	living -= g.state.locks.ProtectableIn(s.NS)
+	living -= g.state.locks.ProtectableContenders(s.NS)
 	for name := range g.scopes {
 		if name.ns == s.NS && name.service != "" {
 			own := g.state.leases.TallyOf(name.ns, name.service)

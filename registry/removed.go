@@ -2,13 +2,8 @@ package registry
 
 import (
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/policy"
 	"github.com/rollcall/rollcall/registry/record"
 )
-
-// MaxRemovedServers is how many removed servers a cluster remembers; the oldest gives way. It is
-// part of the rules.
-const MaxRemovedServers = policy.MaxRemovedServers
 
 // RecordRemoval records that the operator has removed a server of Raft, so that no later leader
 // adds it again. It makes no revision. The codes are OK, Duplicate and RulesTooOld.
@@ -29,7 +24,3 @@ func (*RecordRemoval) decode(r *reader, _ commandKind) Command {
 func (c *RecordRemoval) apply(s *State) Result {
 	return s.unchangedResult(s.policy.RecordRemoval(c.Server))
 }
-
-// RemovedServers returns the servers that RecordRemoval has recorded, oldest first. The slice is
-// shared and never changes.
-func (s *State) RemovedServers() []string { return s.policy.RemovedServers() }

@@ -6,17 +6,18 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func TestRemovedServersAreLimited(t *testing.T) {
 	b := newBench(t)
 	b.wantCode(core.RulesTooOld, &RecordRemoval{Server: "0"})
 	b.wantCode(core.OK, &SetRules{Level: core.RemovalRules})
-	for i := range MaxRemovedServers + 1 {
+	for i := range policy.MaxRemovedServers + 1 {
 		b.wantCode(core.OK, &RecordRemoval{Server: fmt.Sprint(i)})
 	}
 	b.wantCode(core.Duplicate, &RecordRemoval{Server: "1"})
-	if got := b.r.RemovedServers(); len(got) != MaxRemovedServers || got[0] != "1" {
+	if got := b.r.Policy().RemovedServers(); len(got) != policy.MaxRemovedServers || got[0] != "1" {
 		t.Errorf("%d servers, from %s on", len(got), got[0])
 	}
 }
@@ -28,9 +29,9 @@ func TestRemovedServersBelongToTheCluster(t *testing.T) {
 		return b.r
 	}
 	restored, recovered := removing("in the backup"), removing("in the old cluster")
-	restored.Restart(Restoration{At: Position{100, 1}, Policy: removing("since").Policy()})
+	restored.Restart(Restoration{At: Position{100, 1}, Policy: removing("since").Policy().Snapshot()})
 	recovered.Restart(Restoration{At: Position{100, 1}})
-	if a, b := restored.RemovedServers(), recovered.RemovedServers(); !slices.Equal(a, []string{"since"}) || b != nil {
+	if a, b := restored.Policy().RemovedServers(), recovered.Policy().RemovedServers(); !slices.Equal(a, []string{"since"}) || b != nil {
 		t.Errorf("after a restore %q, after a recovery %q", a, b)
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -46,9 +46,9 @@ type Result struct {
 	// it is the number of held leases in its scope, which may now be buried.
 	Buried int
 	// Mail is the result of a Send, an Ack, a Nack, a Requeue, a DeleteMail or a ForgetOwner.
-	Mail *MailResult
+	Mail *mail.Effect
 	// Fanout is the result of a Deliver that was not refused.
-	Fanout *Fanout
+	Fanout *mail.Fanout
 }
 
 // BeatResult is the outcome of one beat.
@@ -141,7 +141,7 @@ func appendResult(dst []byte, t *Result) []byte {
 		dst = appendMailResult(dst, t.Mail)
 	}
 	if t.Fanout != nil {
-		dst = mail.Fanout(*t.Fanout).Append(dst)
+		dst = t.Fanout.Append(dst)
 	}
 	if t.Previous != nil {
 		dst = lease.AppendLease(dst, t.Previous)
@@ -167,7 +167,7 @@ func (r *reader) result() Result {
 		t.Mail = r.mailResult()
 	}
 	if carried&resultFanout != 0 {
-		t.Fanout = new(Fanout(mail.ReadFanout(&r.Reader)))
+		t.Fanout = new(mail.ReadFanout(&r.Reader))
 	}
 	if carried&resultPrevious != 0 {
 		t.Previous = new(lease.ReadLease(&r.Reader))
@@ -242,7 +242,7 @@ func (r *reader) beatResult() BeatResult {
 	return BeatResult{core.Code(r.Byte()), r.Uvarint32(), r.Uvarint32(), r.Uvarint32(), r.Uvarint()}
 }
 
-func appendMailResult(dst []byte, m *MailResult) []byte {
+func appendMailResult(dst []byte, m *mail.Effect) []byte {
 	dst = append(dst, m.Message.ID[:]...)
 	dst = append(dst, byte(m.Message.State))
 	return record.AppendUvarints(dst,
@@ -253,8 +253,8 @@ func appendMailResult(dst []byte, m *MailResult) []byte {
 
 // mailResult reads a result without the key of the message, which means nothing to the
 // node that asked.
-func (r *reader) mailResult() *MailResult {
-	m := &MailResult{Message: Message{ID: r.messageID(), State: MessageState(r.Byte())}}
+func (r *reader) mailResult() *mail.Effect {
+	m := &mail.Effect{Message: mail.Message{ID: r.messageID(), State: mail.MessageState(r.Byte())}}
 	m.Message.Offset, m.Message.Attempts, m.Message.Size = r.Uvarint(), r.Uvarint32(), r.Uvarint32()
 	m.Acked, m.Nacked, m.Dead, m.Pending = int(r.Uvarint32()), int(r.Uvarint32()), int(r.Uvarint32()), int(r.Uvarint32())
 	return m

@@ -6,6 +6,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // A room and a service may have the same name, but have no lease in common. The personal leases
@@ -52,7 +53,7 @@ func (s *State) audienceOf(ns, service, sender string) audience {
 	switch {
 	case s.core.Rules < core.RoomRules, s.HasOnlyRoom(ns, service):
 		return allLeases
-	case strings.HasPrefix(sender, SenderOwner):
+	case strings.HasPrefix(sender, mail.SenderOwner):
 		return onlyRoom
 	}
 	return withoutTickets

@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 var annsTab = ticketid.Prefix("ann") + "d"
@@ -52,7 +53,7 @@ func TestMailReachesAllLeasesOfANameBelowRoomRules(t *testing.T) {
 func TestARoomAndAServiceHaveTheirOwnLimitOfRecipients(t *testing.T) {
 	crowd := func(grant func(name string) *Grant) *GrantBatch {
 		batch := new(GrantBatch)
-		for i := range MaxRecipients {
+		for i := range mail.MaxRecipients {
 			batch.Grants = append(batch.Grants, *grant(fmt.Sprint(i)))
 		}
 		return batch

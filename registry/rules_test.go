@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -47,7 +48,7 @@ func TestANewClusterBeginsBeyondEarlierOnes(t *testing.T) {
 	if revision, kept := b.r.RevisionAt(5); !kept || revision != first {
 		t.Errorf("the revision long ago is %d, kept %v", revision, kept)
 	}
-	if p := b.r.Messages("ns", "m", 5, 10, b.r.core.ClusterMS); len(p.Messages) != 1 || p.Gap != nil {
+	if p := b.r.Mail().Messages("ns", "m", 5, 10, b.r.core.ClusterMS); len(p.Messages) != 1 || p.Gap != nil {
 		t.Errorf("a reader of an earlier cluster sees %d messages, gap %v", len(p.Messages), p.Gap)
 	}
 	b.check()
@@ -135,16 +136,16 @@ func TestAnAckUpToSparesWhatWasGivenBack(t *testing.T) {
 	for i := range 3 {
 		b.send(newSend(i))
 	}
-	b.applyOne(&Nack{NS: "ns", ID: "m", Messages: []MessageID{messageID(1)}, Reason: "not now"})
-	last := b.r.Mailbox("ns", "m", 0).Last
+	b.applyOne(&Nack{NS: "ns", ID: "m", Messages: []mail.MessageID{messageID(1)}, Reason: "not now"})
+	last := b.r.Mail().Mailbox("ns", "m", 0).Last
 	if r, _ := b.applyOne(&Ack{NS: "ns", ID: "m", UpTo: last}); r.Mail.Acked != 2 || r.Mail.Pending != 1 {
 		t.Errorf("acked %d, pending %d, want 2 and 1", r.Mail.Acked, r.Mail.Pending)
 	}
 	b.passTime(time.Second)
-	if p := b.r.Messages("ns", "m", last, 10, b.r.core.ClusterMS); len(p.Messages) != 1 || p.Messages[0].ID != messageID(1) {
+	if p := b.r.Mail().Messages("ns", "m", last, 10, b.r.core.ClusterMS); len(p.Messages) != 1 || p.Messages[0].ID != messageID(1) {
 		t.Errorf("what was given back does not come again: %+v", p)
 	}
-	if r, _ := b.applyOne(&Ack{NS: "ns", ID: "m", Messages: []MessageID{messageID(1)}}); r.Mail.Acked != 1 {
+	if r, _ := b.applyOne(&Ack{NS: "ns", ID: "m", Messages: []mail.MessageID{messageID(1)}}); r.Mail.Acked != 1 {
 		t.Errorf("by its id: %+v", r.Mail)
 	}
 	b.check()
@@ -155,16 +156,16 @@ func TestAnAckUpToSparesWhatWasGivenBack(t *testing.T) {
 func TestAcknowledgedMailTakesNoQuota(t *testing.T) {
 	b := newBenchAt(t, &SetRules{Level: 1})
 	const total = 64 << 10
-	b.limits(MailLimits{TotalBytes: total})
+	b.limits(mail.Limits{TotalBytes: total})
 	for i := range 2000 {
 		c := newSend(i)
 		c.ID = []string{"m", "n", "o"}[i%3]
-		out := b.entry(c, &Ack{NS: "ns", ID: c.ID, Messages: []MessageID{c.Message}})
+		out := b.entry(c, &Ack{NS: "ns", ID: c.ID, Messages: []mail.MessageID{c.Message}})
 		if out.Results[0].Code != core.OK || out.Results[1].Code != core.OK {
 			t.Fatalf("message %d: codes %d and %d", i, out.Results[0].Code, out.Results[1].Code)
 		}
 	}
-	if got := b.r.TombstoneBytes(); got > total/tombstoneShare {
+	if got := b.r.Mail().TombstoneBytes(); got > total/tombstoneShare {
 		t.Errorf("tombstones take %d bytes, want at most %d", got, total/tombstoneShare)
 	}
 	b.check()
@@ -186,9 +187,9 @@ func TestAcknowledgedMailTakesNoQuota(t *testing.T) {
 // A gap is shown also if its mailbox was forgotten meanwhile.
 func TestAGapOutlivesItsMailbox(t *testing.T) {
 	b := newBenchAt(t, &SetRules{Level: 1})
-	b.limits(MailLimits{Idle: 2, TombstoneMS: 60_000})
+	b.limits(mail.Limits{Idle: 2, TombstoneMS: 60_000})
 	b.send(newSend(1))
-	lost := b.r.Mailbox("ns", "m", 0).Last
+	lost := b.r.Mail().Mailbox("ns", "m", 0).Last
 	b.passTime(2 * time.Hour) // it expires
 	for i := range 10 {
 		c := newSend(1)
@@ -198,15 +199,15 @@ func TestAGapOutlivesItsMailbox(t *testing.T) {
 	b.passTime(2 * time.Hour)
 	b.passTime(2 * time.Hour)
 	b.passTime(time.Second)
-	if b.r.Mailbox("ns", "m", 0).Revision != 0 {
+	if b.r.Mail().Mailbox("ns", "m", 0).Revision != 0 {
 		t.Fatal("the mailbox is not forgotten yet")
 	}
-	want := Gap{lost, lost}
-	if p := b.r.Messages("ns", "m", 0, 10, b.r.core.ClusterMS); p.Gap == nil || *p.Gap != want {
+	want := mail.Gap{From: lost, To: lost}
+	if p := b.r.Mail().Messages("ns", "m", 0, 10, b.r.core.ClusterMS); p.Gap == nil || *p.Gap != want {
 		t.Errorf("gap %v, want %v", p.Gap, want)
 	}
 	b.send(newSend(2))
-	if p := b.r.Messages("ns", "m", 0, 10, b.r.core.ClusterMS); len(p.Messages) != 1 || p.Gap == nil || *p.Gap != want {
+	if p := b.r.Mail().Messages("ns", "m", 0, 10, b.r.core.ClusterMS); len(p.Messages) != 1 || p.Gap == nil || *p.Gap != want {
 		t.Errorf("with a later message: %d messages, gap %v, want %v", len(p.Messages), p.Gap, want)
 	}
 	b.check()

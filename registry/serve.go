@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/owners"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -65,25 +65,11 @@ type Retention struct {
 	EventMS        uint64 // 0 takes the default, 24 h
 	EventMax       uint32 // 0 takes the default, 100,000
 	EventBytes     uint64 // 0 takes the default, 64 MiB
-	Mail           MailLimits
+	Mail           mail.Limits
 
 	// These need BudgetRules. 0 is no limit beyond those of the rules.
 	CertificateBytes uint64 // the weight of each list of certificates
 	Sightings        uint32 // last-seen times of owners
-}
-
-// MailLimits limits mailboxes and how long ended messages are remembered. Ages are in
-// cluster time. A field that is 0 takes the default.
-type MailLimits struct {
-	Messages    uint32 // pending messages of one mailbox, with the dead letters of a program; 10,000
-	Bytes       uint64 // bodies of these messages; 16 MiB
-	TotalBytes  uint64 // bodies of all mailboxes, with dead letters; 4 GiB
-	MaxAttempts uint32 // nacks until a message is a dead letter; 5 for people and rooms, and otherwise no limit
-	Tombstones  uint32 // tombstones of one mailbox; 10,000
-	TombstoneMS uint64 // age of a tombstone; 24 h
-	Dead        uint32 // dead letters of people and rooms in one mailbox; 1,000. Older ones expire
-	DeadMS      uint64 // age of a dead letter; 7 days
-	Idle        uint32 // empty mailboxes whose next offset is remembered; 100,000
 }
 
 func appendRetention(dst []byte, k Retention) []byte {
@@ -107,7 +93,7 @@ func (r *reader) retention() Retention {
 	return Retention{
 		CertificateMS: r.Uvarint(), CertificateMax: r.Uvarint32(),
 		EventMS: r.Uvarint(), EventMax: r.Uvarint32(), EventBytes: r.Uvarint(),
-		Mail: MailLimits{
+		Mail: mail.Limits{
 			Messages: r.Uvarint32(), Bytes: r.Uvarint(), TotalBytes: r.Uvarint(), MaxAttempts: r.Uvarint32(),
 			Tombstones: r.Uvarint32(), TombstoneMS: r.Uvarint(), Dead: r.Uvarint32(), DeadMS: r.Uvarint(), Idle: r.Uvarint32(),
 		},
@@ -148,14 +134,14 @@ func (r Retention) WithDefaults() Retention {
 	r.EventMS = cmp.Or(r.EventMS, defaultEventMS)
 	r.EventMax = cmp.Or(r.EventMax, defaultEventMax)
 	r.EventBytes = cmp.Or(r.EventBytes, defaultEventBytes)
-	r.Mail = MailLimits(mail.Limits(r.Mail).WithDefaults())
+	r.Mail = r.Mail.WithDefaults()
 	return r
 }
 
 // setRetention sets the limits of what is kept.
 func (s *State) setRetention(r Retention) {
 	s.retention, s.kept = r, r.WithDefaults()
-	s.mail.SetLimits(mail.Limits(r.Mail))
+	s.mail.SetLimits(r.Mail)
 }
 
 // Retention returns the limits as the last Serve has set them.

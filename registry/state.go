@@ -2,14 +2,13 @@ package registry
 
 import (
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/bans"
 	"github.com/rollcall/rollcall/registry/internal/digest"
-	"github.com/rollcall/rollcall/registry/internal/incidents"
-	"github.com/rollcall/rollcall/registry/internal/locks"
-	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/owners"
-	"github.com/rollcall/rollcall/registry/internal/policy"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/lock"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/policy"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 // State is the replicated state: live leases, certificates, the newest events, mailboxes,
@@ -28,14 +27,13 @@ type State struct {
 	leases       lease.Table
 	certificates *certificates
 	events       eventLog
-	locks        *locks.Table
+	locks        *lock.Table
 	owners       *owners.Table
 
-	mail      *mail.Store
-	policy    *policy.Store
-	incidents *incidents.Store
-	bans      *bans.Store
-	topics    []core.Topic // see initTopics
+	mail   *mail.Store
+	policy *policy.Store
+	tables *tables.Store
+	topics []core.Topic // see initTopics
 
 	image  image
 	replay replay
@@ -94,10 +92,10 @@ func newState() *State {
 	s := &State{timer: untimed{}, cascadeStep: cascadeStep}
 	s.leases.Init(&s.core, s)
 	s.events.init(s.leases.HashID)
-	s.locks = locks.New(&s.core, &s.leases, blockingTime)
+	s.locks = lock.New(&s.core, s.Leases())
 	s.owners = owners.New(&s.core)
-	s.certificates = newCertificates(&s.core, &s.leases.Reader, &s.image, s.isDeclared)
 	s.initTopics()
+	s.certificates = newCertificates(&s.core, &s.leases.Reader, &s.image, s.tables.IsDeclared)
 	s.setRetention(Retention{})
 	return s
 }

@@ -120,11 +120,3 @@ func (s *State) LatestSpec(ns, id string) (lease.Spec, bool) {
 	spec.Service = c.Service
 	return spec, ended
 }
-
-// LockHeldSince returns when the first holder of a lock acquired it, or 0 if this replica has not seen that.
-func (s *State) LockHeldSince(ns, name string) int64 {
-	if l := s.locks.Find(ns, name); len(l.Holders) > 0 {
-		return l.Holders[0].HeldSince
-	}
-	return 0
-}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -21,14 +22,14 @@ func newKeyBench(t testing.TB) *bench {
 }
 
 func addKey(ns, id string) *AddTicketKey {
-	return &AddTicketKey{TicketKey{ID: id, NS: ns, Algorithm: "EdDSA", Public: "der"}}
+	return &AddTicketKey{policy.TicketKey{ID: id, NS: ns, Algorithm: "EdDSA", Public: "der"}}
 }
 
 // wantKeys compares the ids of all keys, with a minus before the revoked ones.
 func (b *bench) wantKeys(want string) {
 	b.t.Helper()
 	var ids []string
-	for _, k := range b.r.AllTicketKeys() {
+	for _, k := range b.r.Policy().AllTicketKeys() {
 		if k.RevokedAt != 0 {
 			k.ID = "-" + k.ID
 		}
@@ -58,7 +59,7 @@ func TestRevokedTicketKeyStaysRevoked(t *testing.T) {
 	valid := b.r.core.Sum
 	b.wantCode(core.OK, &RevokeTicketKey{"ns", "a"}, &RevokeTicketKey{"other", "e"})
 	if b.r.core.Sum == valid || !b.r.Unchanged() || b.r.isAdHoc("ns") || !b.r.isAdHoc("other") {
-		t.Errorf("digest %x, %d bound namespaces", b.r.core.Sum, b.r.BoundNamespaces())
+		t.Errorf("digest %x, %d bound namespaces", b.r.core.Sum, b.r.Policy().BoundNamespaces())
 	}
 	b.wantCode(core.Duplicate, &RevokeTicketKey{"ns", "a"})
 	b.wantCode(core.Ended, addKey("ns", "a"))
@@ -70,11 +71,11 @@ func TestTicketKeysAreBounded(t *testing.T) {
 	b := newKeyBench(t)
 	b.wantCode(core.OK, addKey("ns", "a"))
 	b.churnKeys("ns")
-	if _, kept := b.r.TicketKey("ns", "a"); !kept || len(b.r.TicketKeys("ns")) != maxNamespaceTicketKeys {
-		t.Errorf("the keys are %v", b.r.TicketKeys("ns"))
+	if _, kept := b.r.Policy().TicketKey("ns", "a"); !kept || len(b.r.Policy().TicketKeys("ns")) != maxNamespaceTicketKeys {
+		t.Errorf("the keys are %v", b.r.Policy().TicketKeys("ns"))
 	}
-	for i := range MaxTicketKeys - 1 { // the last ones replace the revoked keys
-		b.wantCode(core.OK, addKey(fmt.Sprint("ns", i/MaxActiveTicketKeys), fmt.Sprint(i)))
+	for i := range policy.MaxTicketKeys - 1 { // the last ones replace the revoked keys
+		b.wantCode(core.OK, addKey(fmt.Sprint("ns", i/policy.MaxActiveTicketKeys), fmt.Sprint(i)))
 	}
 	b.wantCode(core.TooManyTokens, addKey("ns", "b"))
 }
@@ -85,10 +86,10 @@ func TestRestoreBringsBackNoRevokedTicketKey(t *testing.T) {
 	backup := b.saved()
 	b.wantCode(core.OK, &RevokeTicketKey{"ns", "forgotten"}, &RevokeTicketKey{"x", "revoked"}, addKey("x", "young"))
 	b.churnKeys("ns")
-	want := fmt.Sprint(b.r.AllTicketKeys())
+	want := fmt.Sprint(b.r.Policy().AllTicketKeys())
 	for range 2 {
-		b.restart(backup, Restoration{Policy: b.r.Policy()})
-		if got := fmt.Sprint(b.r.AllTicketKeys()); got != want || strings.Contains(got, "forgotten") {
+		b.restart(backup, Restoration{Policy: b.r.Policy().Snapshot()})
+		if got := fmt.Sprint(b.r.Policy().AllTicketKeys()); got != want || strings.Contains(got, "forgotten") {
 			t.Fatalf("the keys are %s, want %s", got, want)
 		}
 	}
@@ -99,10 +100,10 @@ func TestNewClusterGetsTheTicketKeysOfABackup(t *testing.T) {
 	lost.wantCode(core.OK, addKey("ns", "a"), addKey("ns", "b"), &RevokeTicketKey{"ns", "b"})
 	b.passDays(1)
 	b.wantCode(core.OK, addKey("ns", "b"), addKey("ns", "own"))
-	b.restart(lost.saved(), Restoration{Policy: b.r.Policy()})
-	active := slices.DeleteFunc(b.r.AllTicketKeys(), func(k TicketKey) bool { return k.RevokedAt != 0 })
-	if got, _ := b.r.TicketKey("ns", "b"); got.RevokedAt == 0 || len(active) != 2 {
-		t.Errorf("the keys are %v", b.r.TicketKeys("ns"))
+	b.restart(lost.saved(), Restoration{Policy: b.r.Policy().Snapshot()})
+	active := slices.DeleteFunc(b.r.Policy().AllTicketKeys(), func(k policy.TicketKey) bool { return k.RevokedAt != 0 })
+	if got, _ := b.r.Policy().TicketKey("ns", "b"); got.RevokedAt == 0 || len(active) != 2 {
+		t.Errorf("the keys are %v", b.r.Policy().TicketKeys("ns"))
 	}
 }
 

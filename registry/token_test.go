@@ -12,7 +12,9 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/record"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 const dayMS = 24 * 60 * 60 * 1000
@@ -24,7 +26,7 @@ func newTokenBench(t testing.TB) *bench {
 }
 
 func createToken(id, role string) *CreateToken {
-	return &CreateToken{Token{ID: id, Role: role, Hash: sha256.Sum256([]byte(id))}}
+	return &CreateToken{policy.Token{ID: id, Role: role, Hash: sha256.Sum256([]byte(id))}}
 }
 
 func revokeFirst(secrets ...byte) *RevokeToken {
@@ -49,7 +51,7 @@ func (b *bench) wantCode(want core.Code, commands ...Command) {
 func (b *bench) wantTokens(want string) {
 	b.t.Helper()
 	var ids []string
-	for _, t := range b.r.Tokens() {
+	for _, t := range b.r.Policy().Tokens() {
 		if t.RevokedAt != 0 {
 			t.ID = "-" + t.ID
 		}
@@ -71,19 +73,19 @@ func (b *bench) passDays(days int) {
 
 func TestATokenIsCreatedAndRevokedOnce(t *testing.T) {
 	b := newTokenBench(t)
-	want := Token{
+	want := policy.Token{
 		ID: "a", Name: "web", Role: "service", Hash: [32]byte{1, 31: 2}, Namespaces: []string{"prod"},
 		IDs: []string{"web-*", "db"}, ExpiresAt: 9_000_000, CreatedBy: "first",
 	}
 	b.wantCode(core.OK, &CreateToken{want})
 	want.CreatedAt = b.wall
-	b.wantCode(core.Taken, createToken("a", AdminRole))
+	b.wantCode(core.Taken, createToken("a", policy.AdminRole))
 	b.wantCode(core.NotFound, &RevokeToken{ID: "b"})
 	valid := b.r.core.Sum
 	b.wantCode(core.OK, &RevokeToken{ID: "a"})
 	want.RevokedAt = b.wall
 	b.wantCode(core.Duplicate, &RevokeToken{ID: "a"}, &CreateToken{want})
-	if got, _ := b.r.Token("a"); !reflect.DeepEqual(got, want) {
+	if got, _ := b.r.Policy().Token("a"); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	if b.r.core.Sum == valid {
@@ -101,7 +103,7 @@ func TestNothingOfLevel2IsWrittenBelowIt(t *testing.T) {
 			b.entry(&SetRules{Level: level})
 			b.grant("a")
 		}
-		with.wantCode(core.RulesTooOld, createToken("a", AdminRole), revokeFirst(1), &SetQuotas{Quotas{Leases: 1}})
+		with.wantCode(core.RulesTooOld, createToken("a", policy.AdminRole), revokeFirst(1), &SetQuotas{policy.Quotas{Leases: 1}})
 		with.entry(&Evict{NS: "ns", ID: "a", By: "first"})
 		without.entry()
 		without.entry(&Evict{NS: "ns", ID: "a"})
@@ -116,19 +118,19 @@ func TestNothingOfLevel2IsWrittenBelowIt(t *testing.T) {
 
 func TestTheFirstTokenIsRevokedOnlyBesideAnotherAdmin(t *testing.T) {
 	b := newTokenBench(t)
-	inNS, ofIDs, expired := createToken("ns", AdminRole), createToken("ids", AdminRole), createToken("expired", AdminRole)
+	inNS, ofIDs, expired := createToken("ns", policy.AdminRole), createToken("ids", policy.AdminRole), createToken("expired", policy.AdminRole)
 	inNS.Token.Namespaces, ofIDs.Token.IDs, expired.Token.ExpiresAt = []string{"a"}, []string{"a*"}, b.wall
-	b.wantCode(core.OK, inNS, ofIDs, expired, createToken("op", "operator"), createToken("gone", AdminRole), &RevokeToken{ID: "gone"})
+	b.wantCode(core.OK, inNS, ofIDs, expired, createToken("op", "operator"), createToken("gone", policy.AdminRole), &RevokeToken{ID: "gone"})
 	b.wantCode(core.NoOtherAdmin, revokeFirst(1, 2))
-	b.wantCode(core.OK, createToken("admin", AdminRole))
+	b.wantCode(core.OK, createToken("admin", policy.AdminRole))
 	b.saved()
 	b.wantCode(core.OK, revokeFirst(1, 2))
 	if b.r.FlushSize() == 0 {
 		t.Error("the revocation does not ask for a flush")
 	}
 	b.wantCode(core.Duplicate, revokeFirst(2))
-	if !b.r.FirstTokenRevoked([32]byte{1}) || !b.r.FirstTokenRevoked([32]byte{2}) || b.r.FirstTokenRevoked([32]byte{3}) {
-		t.Errorf("the policy is %+v", b.r.Policy())
+	if !b.r.Policy().FirstTokenRevoked([32]byte{1}) || !b.r.Policy().FirstTokenRevoked([32]byte{2}) || b.r.Policy().FirstTokenRevoked([32]byte{3}) {
+		t.Errorf("the policy is %+v", b.r.Policy().Snapshot())
 	}
 }
 
@@ -163,34 +165,34 @@ func TestAWrongClockDestroysNoToken(t *testing.T) {
 
 func TestTokensHaveALimit(t *testing.T) {
 	b := newTokenBench(t)
-	for i := range MaxTokens {
+	for i := range policy.MaxTokens {
 		b.wantCode(core.OK, createToken(fmt.Sprint(i), "reader"))
 	}
 	b.wantCode(core.TooManyTokens, createToken("more", "reader"))
 	b.wantCode(core.OK, &RevokeToken{ID: "7"}, createToken("more", "reader"))
-	if _, kept := b.r.Token("7"); kept {
+	if _, kept := b.r.Policy().Token("7"); kept {
 		t.Error("the revoked token did not give way")
 	}
 	other := newTokenBench(t)
-	other.wantCode(core.OK, createToken("own", AdminRole))
-	other.restart(b.saved(), Restoration{Policy: other.r.Policy()})
-	if _, kept := other.r.Token("own"); !kept || len(other.r.Tokens()) != MaxTokens {
-		t.Errorf("a restore left %d tokens; the cluster's own is among them: %v", len(other.r.Tokens()), kept)
+	other.wantCode(core.OK, createToken("own", policy.AdminRole))
+	other.restart(b.saved(), Restoration{Policy: other.r.Policy().Snapshot()})
+	if _, kept := other.r.Policy().Token("own"); !kept || len(other.r.Policy().Tokens()) != policy.MaxTokens {
+		t.Errorf("a restore left %d tokens; the cluster's own is among them: %v", len(other.r.Policy().Tokens()), kept)
 	}
 }
 
 func TestARestoreBringsBackNoRevokedToken(t *testing.T) {
 	b := newTokenBench(t)
-	b.wantCode(core.OK, createToken("a", AdminRole), createToken("b", "reader"), createToken("c", "reader"))
+	b.wantCode(core.OK, createToken("a", policy.AdminRole), createToken("b", "reader"), createToken("c", "reader"))
 	backup := b.saved()
 	b.wantCode(core.OK, &RevokeToken{ID: "b"})
 	b.passDays(31) // b is forgotten
-	b.wantCode(core.OK, &RevokeToken{ID: "c"}, createToken("d", "reader"), revokeFirst(1), &SetQuotas{Quotas{Leases: 5}})
+	b.wantCode(core.OK, &RevokeToken{ID: "c"}, createToken("d", "reader"), revokeFirst(1), &SetQuotas{policy.Quotas{Leases: 5}})
 	for range 2 {
-		b.restart(backup, Restoration{Policy: b.r.Policy()})
+		b.restart(backup, Restoration{Policy: b.r.Policy().Snapshot()})
 		b.wantTokens("a -c d")
-		if !b.r.FirstTokenRevoked([32]byte{1}) || b.r.Quotas().Leases != 5 {
-			t.Fatalf("the policy is %+v", b.r.Policy())
+		if !b.r.Policy().FirstTokenRevoked([32]byte{1}) || b.r.Policy().Quotas().Leases != 5 {
+			t.Fatalf("the policy is %+v", b.r.Policy().Snapshot())
 		}
 	}
 	b.passDays(31)
@@ -199,12 +201,12 @@ func TestARestoreBringsBackNoRevokedToken(t *testing.T) {
 
 func TestANewClusterGetsTheTokensOfABackup(t *testing.T) {
 	lost, b := newTokenBench(t), newTokenBench(t)
-	lost.wantCode(core.OK, createToken("a", AdminRole), createToken("b", "reader"), &RevokeToken{ID: "b"}, revokeFirst(1))
+	lost.wantCode(core.OK, createToken("a", policy.AdminRole), createToken("b", "reader"), &RevokeToken{ID: "b"}, revokeFirst(1))
 	b.passDays(1)
-	b.wantCode(core.OK, createToken("own", AdminRole), createToken("typo", "reader"), &RevokeToken{ID: "typo"})
-	b.restart(lost.saved(), Restoration{Policy: b.r.Policy()})
+	b.wantCode(core.OK, createToken("own", policy.AdminRole), createToken("typo", "reader"), &RevokeToken{ID: "typo"})
+	b.restart(lost.saved(), Restoration{Policy: b.r.Policy().Snapshot()})
 	b.wantTokens("a -b own -typo")
-	if !b.r.FirstTokenRevoked([32]byte{1}) {
+	if !b.r.Policy().FirstTokenRevoked([32]byte{1}) {
 		t.Error("the first token came back")
 	}
 }
@@ -244,18 +246,18 @@ func TestAnEvictionNamesItsToken(t *testing.T) {
 
 func drawPolicyCommand(t *rapid.T) Command {
 	id := someID.Draw(t, "token")
-	create := createToken(id, AdminRole)
+	create := createToken(id, policy.AdminRole)
 	create.Token.ExpiresAt = rapid.Int64Range(0, 100_000).Draw(t, "expires")
 	return rapid.SampledFrom([]Command{
 		create, &RevokeToken{ID: id}, revokeFirst(id[0]), &Evict{NS: "a", ID: id, By: id},
 		&SetRules{Level: core.NamespaceRules}, &LimitNamespaces{}, &LimitNamespaces{Max: 1},
 		addKey("a", id), addKey("x:a", id), &RevokeTicketKey{"a", id},
 		&SetRules{Level: core.RemovalRules}, &RecordRemoval{Server: id},
-		&WriteIncidents{Records: []IncidentRecord{{Key: IncidentKey{Table: 1, NS: "a", Name: id}, Value: id}}, Limit: 3, LimitPerNS: 2},
-		&WriteIncidents{Records: []IncidentRecord{{Key: IncidentKey{Table: 1, NS: "a", Name: id}}, {Key: IncidentKey{Table: 2}, Value: id}}},
-		&WriteJob{Write: WriteIncidents{Records: []IncidentRecord{{Key: IncidentKey{Table: 3}, Value: id}}}, IfEpoch: new(uint64), Ping: Ping{NS: "a", ID: id, TTL: 1000}, Pings: true},
+		&WriteIncidents{Records: []tables.Record{{Key: tables.Key{Table: 1, NS: "a", Name: id}, Value: id}}, Limit: 3, LimitPerNS: 2},
+		&WriteIncidents{Records: []tables.Record{{Key: tables.Key{Table: 1, NS: "a", Name: id}}, {Key: tables.Key{Table: 2}, Value: id}}},
+		&WriteJob{Write: WriteIncidents{Records: []tables.Record{{Key: tables.Key{Table: 3}, Value: id}}}, IfEpoch: new(uint64), Ping: Ping{NS: "a", ID: id, TTL: 1000}, Pings: true},
 		&WriteJob{Ping: Ping{NS: "a", ID: id, TTL: 1000}, Pings: true, Leaves: true},
-		&SetRules{Level: core.TokenRules}, &SetQuotas{}, &SetQuotas{Quotas{Leases: 2, MailBytes: 300}},
+		&SetRules{Level: core.TokenRules}, &SetQuotas{}, &SetQuotas{policy.Quotas{Leases: 2, MailBytes: 300}},
 		&Txn{If: []Condition{{NS: "a", ID: id}}, Then: []Command{&Grant{NS: "a", ID: id, TTL: 1000, Draining: true}, &Grant{NS: "x:a", ID: id, TTL: 1000}}},
 	}).Draw(t, "policy")
 }
@@ -273,7 +275,7 @@ func TestImageAndLogMakeTheSamePolicy(t *testing.T) {
 			if rapid.Bool().Draw(t, "flush") {
 				d.flush(r.State)
 			}
-			if loaded, err := d.load(); err != nil || !reflect.DeepEqual(loaded.Policy(), r.Policy()) {
+			if loaded, err := d.load(); err != nil || !reflect.DeepEqual(loaded.Policy().Snapshot(), r.Policy().Snapshot()) {
 				t.Fatalf("another policy after entry %d: %v", at.Index, err)
 			}
 		}
@@ -282,23 +284,23 @@ func TestImageAndLogMakeTheSamePolicy(t *testing.T) {
 
 func TestServicesOfATokenNeedTheirLevelAndAreStored(t *testing.T) {
 	b := newBenchAt(t, &SetRules{Level: core.ServiceTokenRules - 1})
-	create := &CreateToken{Token: Token{ID: "a", Role: AdminRole, Services: []string{"pay", "web-*"}}}
+	create := &CreateToken{Token: policy.Token{ID: "a", Role: policy.AdminRole, Services: []string{"pay", "web-*"}}}
 	if r, _ := b.applyOne(create); r.Code != core.RulesTooOld {
 		t.Errorf("below the level: code %d", r.Code)
 	}
 	b.entry(&SetRules{Level: core.ServiceTokenRules}, create)
 	b.reload()
 	b.check()
-	if got, _ := b.r.Token("a"); len(got.Services) != 2 {
+	if got, _ := b.r.Policy().Token("a"); len(got.Services) != 2 {
 		t.Errorf("the token is loaded as %+v", got)
 	}
 	b.wantCode(core.NoOtherAdmin, revokeFirst(1))
 }
 
 func TestRecipientsOfATokenNeedTheirLevelAndAreStored(t *testing.T) {
-	for _, services := range [][]string{nil, {NoService}, {"valves"}} {
+	for _, services := range [][]string{nil, {policy.NoService}, {"valves"}} {
 		b := newBenchAt(t, &SetRules{Level: core.DeviceTokenRules - 1})
-		create := &CreateToken{Token: Token{ID: "a", Services: services, SendTo: []string{"backend", "hub-*"}}}
+		create := &CreateToken{Token: policy.Token{ID: "a", Services: services, SendTo: []string{"backend", "hub-*"}}}
 		b.wantCode(core.RulesTooOld, create)
 
 		decoded, err := DecodeCommands(AppendCommands(nil, []Command{create}))
@@ -309,7 +311,7 @@ func TestRecipientsOfATokenNeedTheirLevelAndAreStored(t *testing.T) {
 		b.reload()
 		b.check()
 
-		got, _ := b.r.Token("a")
+		got, _ := b.r.Policy().Token("a")
 		if !reflect.DeepEqual(got.Services, services) || !reflect.DeepEqual(got.SendTo, create.Token.SendTo) {
 			t.Errorf("got %+v, want %+v", got, create.Token)
 		}

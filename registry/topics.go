@@ -2,12 +2,12 @@ package registry
 
 import (
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/bans"
-	"github.com/rollcall/rollcall/registry/internal/incidents"
-	"github.com/rollcall/rollcall/registry/internal/mail"
-	"github.com/rollcall/rollcall/registry/internal/policy"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/lock"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/record"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 // initTopics creates the topics. The order of the list is part of the rules and of the format of the
@@ -15,9 +15,8 @@ import (
 func (s *State) initTopics() {
 	s.mail = mail.New(&s.core, mailView{s}, mailView{s})
 	s.policy = policy.New(&s.core)
-	s.incidents = incidents.New(&s.core)
-	s.bans = bans.New(&s.core)
-	s.topics = []core.Topic{s.mail, s.policy, s.incidents, s.bans}
+	s.tables = tables.New(&s.core)
+	s.topics = []core.Topic{s.mail, s.policy, s.tables, s.policy.BanRecords()}
 }
 
 // appendTopicMeta appends the end of the meta record.
@@ -59,3 +58,15 @@ func (s *State) settleTopics() error {
 
 // Leases returns the reader of the live leases.
 func (s *State) Leases() *lease.Reader { return &s.leases.Reader }
+
+// Locks returns the reader of the locks.
+func (s *State) Locks() *lock.Reader { return &s.locks.Reader }
+
+// Mail returns the reader of the mailboxes.
+func (s *State) Mail() *mail.Reader { return &s.mail.Reader }
+
+// Policy returns the reader of the tokens, ticket keys, bans and limits.
+func (s *State) Policy() *policy.Reader { return &s.policy.Reader }
+
+// Tables returns the reader of the records of WriteIncidents.
+func (s *State) Tables() *tables.Reader { return &s.tables.Reader }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func TestATxnHasAllOfItsEffectsOrNone(t *testing.T) {
@@ -15,7 +16,7 @@ func TestATxnHasAllOfItsEffectsOrNone(t *testing.T) {
 	b.wantCode(core.Superseded, &Txn{[]Condition{{"ns", "a", 0}}, steps}, &Txn{[]Condition{{"ns", "a", epoch}, {"ns", "b", epoch}}, steps})
 
 	txn := &Txn{[]Condition{{"ns", "a", epoch}, {"ns", "b", 0}}, steps}
-	b.wantCode(core.OK, &SetQuotas{Quotas{Leases: 1}})
+	b.wantCode(core.OK, &SetQuotas{policy.Quotas{Leases: 1}})
 	b.wantCode(core.OverQuota, txn)
 	b.wantCode(core.OK, &SetQuotas{}, &RenewNamed{"ns", "a", epoch, 1}) // a renewal breaks no condition
 	if events := b.entry(txn).Events; len(events) != 2 || events[0].Type != EventLeft || events[1].Lease.State != lease.Draining {

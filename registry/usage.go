@@ -1,11 +1,11 @@
 package registry
 
 import (
-	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 // Usage is the footprint of a state by kind. It is no part of the replicated state.
@@ -54,8 +54,8 @@ func (s *State) Usage() Usage {
 		u.Ends[i] = s.certificates.lists[i].usage()
 	}
 
-	allCount, allBytes := s.incidents.Size()
-	endedCount, endedBytes := s.incidents.SizeOf(tableid.History)
+	allCount, allBytes := s.tables.Size()
+	endedCount, endedBytes := s.tables.SizeOf(tables.History)
 	u.Incidents = TableFootprint(endedCount, endedBytes)
 
 	u.Leases = s.leases.Footprint().Plus(
@@ -88,7 +88,7 @@ func MailFootprint(cmd Command) core.Footprint {
 	case *Send:
 		return mail.MessageFootprint(len(c.Body.Data), 0)
 	case *Deliver:
-		return mail.MessageFootprint(len(c.Body.Data), MaxRecipientLeases)
+		return mail.MessageFootprint(len(c.Body.Data), mail.MaxRecipientLeases)
 	}
 	return core.Footprint{}
 }
@@ -102,7 +102,7 @@ func (s *State) MailFootprint(cmd Command) core.Footprint {
 
 	copies := len(s.owners.Find(c.NS, c.Owner).Devices)
 	if c.Owner == "" {
-		copies = min(s.Count(c.NS, c.Service).Leases, MaxRecipientLeases)
+		copies = min(s.Count(c.NS, c.Service).Leases, mail.MaxRecipientLeases)
 	}
 	return mail.MessageFootprint(len(c.Body.Data), copies)
 }

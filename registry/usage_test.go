@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -61,7 +62,7 @@ func (b *bench) visit(visitors, metaBytes int) {
 func (b *bench) sendToRoom(members, messages int) {
 	b.inBatches(members, func(i int) Command { return visitor(i, 0) })
 	b.inBatches(messages, func(i int) Command {
-		return &Deliver{NS: "ns", Service: "lobby", Message: messageID(i), TTL: 3_600_000, Body: Body{Data: []byte("hello")}}
+		return &Deliver{NS: "ns", Service: "lobby", Message: messageID(i), TTL: 3_600_000, Body: mail.Body{Data: []byte("hello")}}
 	})
 }
 
@@ -106,7 +107,7 @@ var usageLoads = map[string]func(b *bench){
 	"owners' mail": func(b *bench) {
 		b.inBatches(100, func(i int) Command { return visitor(i, 0) })
 		b.inBatches(10_000, func(i int) Command {
-			return &Deliver{NS: "ns", Owner: longID("user", i%100), Message: messageID(i), TTL: 3_600_000, Body: Body{Data: []byte("hello")}}
+			return &Deliver{NS: "ns", Owner: longID("user", i%100), Message: messageID(i), TTL: 3_600_000, Body: mail.Body{Data: []byte("hello")}}
 		})
 	},
 	"tombstones": func(b *bench) {
@@ -148,7 +149,7 @@ func TestUsageMatchesTheHeap(t *testing.T) {
 func TestUsageReturnsToZero(t *testing.T) {
 	b := newBenchAt(t, &SetRules{Level: core.LatestRules})
 	b.sendToRoom(10, 10)
-	b.entry(&Deliver{NS: "ns", Owner: longID("user", 1), Message: messageID(99), TTL: 1000, Body: Body{Data: []byte("hello")}})
+	b.entry(&Deliver{NS: "ns", Owner: longID("user", 1), Message: messageID(99), TTL: 1000, Body: mail.Body{Data: []byte("hello")}})
 	b.entry(&Patch{NS: "ns", ID: longID("tab", 1), Epoch: b.r.Leases().EpochOf("ns", longID("tab", 1)), Meta: &[]lease.Pair{{Key: "a", Value: "b"}}})
 	b.ackAll("tab", 10)
 	b.inBatches(10, func(i int) Command { return &Evict{NS: "ns", ID: longID("tab", i)} })

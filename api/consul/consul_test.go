@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 const (
@@ -316,7 +317,7 @@ func TestBadInputIsRefusedInPlainText(t *testing.T) {
 	n.want(register+`{"Name":"b","Check":{"TTL":"1ms"}}`, 400, "TTL must be")
 	n.want(register+`{"Name":"b","Check":{"TTL":"1s","CheckID":"service:a"}}`, 400, "unique")
 	n.want(register+strings.Repeat(" ", catalog.MaxRecordBytes), 413)
-	n.apply(&registry.SetQuotas{Quotas: registry.Quotas{Leases: 1}})
+	n.apply(&registry.SetQuotas{Quotas: policy.Quotas{Leases: 1}})
 	n.want(register+`{"Name":"b"}`, 429, "quota")
 
 	w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/v1/agent/service/deregister/a", nil)

@@ -177,7 +177,9 @@ func (u *update) planCommands() error {
 func (u *update) planServiceLease() {
 	r, l := u.Record, u.readLease(u.public())
 	var kept bool
-	u.cfg.Node.View(func(r *registry.Replica, _ time.Duration) { kept = r.KeepsDrain(u.cfg.Namespace, u.public().ID) })
+	u.cfg.Node.View(func(r *registry.Replica, _ time.Duration) {
+		kept = r.Tables().KeepsDrain(u.cfg.Namespace, u.public().ID)
+	})
 	restarted := r != nil && u.Stored != nil && u.Stored.Run != 0 && r.Run != u.Stored.Run
 	main, byOperator := r.MainCheck(), kept || !restarted && u.isDrainedByOperator(l)
 	if r != nil {

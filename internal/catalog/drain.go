@@ -85,7 +85,7 @@ func CompleteDrain(replica *registry.Replica, p *registry.Patch) {
 		return
 	}
 	if *p.State == lease.Draining {
-		p.Meta, p.Check = new(WithDrainMark(l.Spec.Meta, replica.KeepsDrain(p.NS, p.ID))), &lease.CheckResult{}
+		p.Meta, p.Check = new(WithDrainMark(l.Spec.Meta, replica.Tables().KeepsDrain(p.NS, p.ID))), &lease.CheckResult{}
 		return
 	}
 	p.Meta = new(r.Service.LeaseSpec("").Meta)

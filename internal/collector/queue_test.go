@@ -16,6 +16,8 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // heaviest returns commands of the largest size for the lengths of their texts and
@@ -24,7 +26,7 @@ func heaviest() []registry.Command {
 	ns, id, text := strings.Repeat("n", 64), strings.Repeat("i", 128), strings.Repeat("t", 512)
 	state, port := lease.Draining, uint16(math.MaxUint16)
 	tags, meta := []string{text, ""}, []lease.Pair{{Key: text, Value: text}, {}}
-	messages := make([]registry.MessageID, 1000)
+	messages := make([]mail.MessageID, 1000)
 	burials := make([]registry.Burial, 200)
 	for i := range burials {
 		burials[i] = registry.Burial{Epoch: math.MaxUint64, Seq: math.MaxUint64, AgeMS: math.MaxUint32}
@@ -37,16 +39,16 @@ func heaviest() []registry.Command {
 		&registry.RenewNamed{NS: ns, ID: id, Epoch: math.MaxUint64, Seq: math.MaxUint64},
 		&registry.Leave{NS: ns, ID: id, Epoch: math.MaxUint64},
 		&registry.Evict{NS: ns, ID: id, By: text},
-		&registry.CreateToken{Token: registry.Token{
+		&registry.CreateToken{Token: policy.Token{
 			ID: id, Name: text, Role: text, Namespaces: tags, IDs: tags, CreatedBy: id,
 			CreatedAt: math.MaxInt64, ExpiresAt: math.MaxInt64, RevokedAt: math.MaxInt64,
 		}},
 		&registry.RevokeToken{ID: id, FirstTokens: make([][32]byte, 8)},
-		&registry.SetQuotas{Quotas: registry.Quotas{Leases: math.MaxUint32, MailBytes: math.MaxUint64}},
+		&registry.SetQuotas{Quotas: policy.Quotas{Leases: math.MaxUint32, MailBytes: math.MaxUint64}},
 		&registry.Expire{Term: math.MaxUint64, StallMS: math.MaxUint32, Burials: burials},
 		&registry.Serve{Term: math.MaxUint64, ClusterID: ns, Retention: registry.Retention{
 			CertificateMS: math.MaxUint64, CertificateMax: math.MaxUint32, EventMS: math.MaxUint64, EventMax: math.MaxUint32, EventBytes: math.MaxUint64,
-			Mail: registry.MailLimits{
+			Mail: mail.Limits{
 				Messages: math.MaxUint32, Bytes: math.MaxUint64, TotalBytes: math.MaxUint64, MaxAttempts: math.MaxUint32, Tombstones: math.MaxUint32,
 				TombstoneMS: math.MaxUint64, Dead: math.MaxUint32, DeadMS: math.MaxUint64, Idle: math.MaxUint32,
 			},
@@ -54,11 +56,11 @@ func heaviest() []registry.Command {
 		&registry.Check{},
 		&registry.Hold{Term: math.MaxUint64, NS: ns, Service: ns, Reason: text, MaxMS: math.MaxUint64, RestMS: math.MaxUint64, Burials: burials},
 		&registry.Release{NS: ns, Service: ns},
-		&registry.Send{NS: ns, ID: id, TTL: math.MaxUint64, Body: registry.Body{From: text, Binary: true, Data: make([]byte, 1<<20), Wall: math.MaxInt64}},
+		&registry.Send{NS: ns, ID: id, TTL: math.MaxUint64, Body: mail.Body{From: text, Binary: true, Data: make([]byte, 1<<20), Wall: math.MaxInt64}},
 		&registry.Ack{NS: ns, ID: id, Epoch: math.MaxUint64, UpTo: math.MaxUint64, Messages: messages},
 		&registry.Nack{NS: ns, ID: id, Epoch: math.MaxUint64, Messages: messages, Attempt: math.MaxUint32, Reason: text},
 		&registry.Requeue{NS: ns, ID: id},
-		&registry.Redeliver{NS: ns, ID: id, Deliveries: slices.Repeat([]registry.Delivery{{Offset: math.MaxUint64, Attempts: math.MaxUint32}}, 1000)},
+		&registry.Redeliver{NS: ns, ID: id, Deliveries: slices.Repeat([]mail.Delivery{{Offset: math.MaxUint64, Attempts: math.MaxUint32}}, 1000)},
 	}
 }
 
@@ -79,7 +81,7 @@ func TestMessagesFillTheRoomForBytes(t *testing.T) {
 	cfg.withDefaults()
 	var waiting load
 	n := 0
-	for u := newUnit(&registry.Send{Body: registry.Body{Data: make([]byte, 64<<10)}}); cfg.hasRoom(waiting, u.load); n++ {
+	for u := newUnit(&registry.Send{Body: mail.Body{Data: make([]byte, 64<<10)}}); cfg.hasRoom(waiting, u.load); n++ {
 		waiting.add(u.load)
 	}
 	if n > 256 || n < 250 {

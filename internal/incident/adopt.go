@@ -5,7 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lock"
 )
 
 // SubjectOf returns the subject that the failures of a lease are charged to, unless its id is expected.
@@ -41,7 +41,7 @@ func FromWire(w *wire.Incident) *Incident {
 		failure := Failure{Failure: f, Died: f.Cause == wire.IncidentDied, WasCritical: f.Cause == wire.IncidentCritical}
 		failure.Expired = about.State == thing.Late
 		if w.Subject.Kind == wire.SubjectLock {
-			failure.Lock = cmp.Or(in.LockName, registry.LockName(f.ID))
+			failure.Lock = cmp.Or(in.LockName, lock.Name(f.ID))
 		}
 		in.Failures = append(in.Failures, failure)
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lock"
 )
 
 // State is the state of a lease, as far as the rules care.
@@ -169,7 +169,7 @@ func groupOf(ns, id string, l Lease) (k key, member bool) {
 	case l.State == Absent || l.Owned:
 		return key{}, false
 	case IsContender(id, l):
-		return key{ns, wire.SubjectLock, registry.LockName(id)}, true
+		return key{ns, wire.SubjectLock, lock.Name(id)}, true
 	case l.Service == "":
 		return key{}, false
 	}

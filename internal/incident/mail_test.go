@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // These tests cover days. The tests of package node cover the rest with whole nodes.
@@ -29,10 +30,10 @@ func newMailWorld(t *testing.T, level uint32) *mailWorld {
 	return &mailWorld{World: incidenttest.NewWorldAt(t, level, registry.Retention{})}
 }
 
-func (w *mailWorld) send(to string, ttl time.Duration) (id registry.MessageID) {
+func (w *mailWorld) send(to string, ttl time.Duration) (id mail.MessageID) {
 	w.sent++
 	binary.BigEndian.PutUint64(id[:], w.sent)
-	w.MustApply(&registry.Send{NS: ns, ID: to, Message: id, TTL: uint64(ttl.Milliseconds()), Sender: registry.SenderFrom + "shop"})
+	w.MustApply(&registry.Send{NS: ns, ID: to, Message: id, TTL: uint64(ttl.Milliseconds()), Sender: mail.SenderFrom + "shop"})
 	return id
 }
 
@@ -84,7 +85,7 @@ func TestMailOpensNoIncidentBelowItsRulesLevel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newMailWorld(t, core.ReliableMailRules-1)
 		w.send("export", defaultMailTTL)
-		w.MustApply(&registry.Nack{NS: ns, ID: "billing", Messages: []registry.MessageID{w.send("billing", defaultMailTTL)}})
+		w.MustApply(&registry.Nack{NS: ns, ID: "billing", Messages: []mail.MessageID{w.send("billing", defaultMailTTL)}})
 
 		w.expect(time.Hour)
 		w.expect(defaultMailTTL)

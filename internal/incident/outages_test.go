@@ -13,9 +13,9 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/incident/notify"
-	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 func TestOutages(t *testing.T) {
@@ -224,7 +224,7 @@ func TestWarningsGiveWayToOutages(t *testing.T) {
 
 // asReleased rewrites the open incidents as 21cc0280 stores them. A reported failure lowered its floor at once.
 func (p *player) asReleased() {
-	_, records := p.Replica.IncidentTable(tableid.OpenIncidents, 0)
+	_, records := p.Replica.Tables().ListIfChanged(tables.OpenIncidents, 0)
 	for i, r := range records {
 		var fields map[string]json.RawMessage
 		var in incident.Incident

@@ -8,7 +8,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lock"
 )
 
 // Nobody may ever take a per-request lock again, so its failures are charged to the host of the contender.
@@ -109,7 +109,7 @@ func (e *Engine) subjectOfHost(ns, host string) *subject {
 
 func (s *subject) exampleSilencedUntil(f *Failure) wire.Time {
 	ss := s.engine.silences
-	return max(ss.ofMember(s.ns, f.member()), ss.until(s.ns, wire.MatchAny, registry.LockName(f.ID)))
+	return max(ss.ofMember(s.ns, f.member()), ss.until(s.ns, wire.MatchAny, lock.Name(f.ID)))
 }
 
 // evaluateRequests reports a host's warning once, and ends it after a quiet time. It returns its next time.
@@ -156,7 +156,7 @@ func (in *Incident) describeRequests() string {
 		return text
 	}
 
-	lock := words.Printable(cmp.Or(in.Failures[0].Lock, registry.LockName(in.Failures[0].ID)))
+	lock := words.Printable(cmp.Or(in.Failures[0].Lock, lock.Name(in.Failures[0].ID)))
 	if count == 1 {
 		return fmt.Sprintf("%s: it held or waited for the lock %s", text, lock)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lock"
 )
 
 // KindOf returns the kind of thing that a lease stands for. It is "" for a lease with an owner, which
@@ -39,7 +39,7 @@ func Serves(id string, l Lease) bool {
 // LockNameOf returns the name of the lock for which an id contends. inMeta is its value of lockname.MetaKey,
 // which counts only if it leads to the lock's key.
 func LockNameOf(id, inMeta string) string {
-	key := registry.LockName(id)
+	key := lock.Name(id)
 	if inMeta != "" && lockname.Key(inMeta) == key {
 		return inMeta
 	}

@@ -6,9 +6,9 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 // upgrades are scripts that a leader of release 2bfe3d4f has played up to the upgrade. The file that releasedRecords
@@ -70,7 +70,7 @@ var upgrades = map[string]struct {
 }
 
 // releasedRecords returns the cursor and the incidents, by the name of the upgrade.
-func releasedRecords(t *testing.T) (records map[string][]registry.IncidentRecord) {
+func releasedRecords(t *testing.T) (records map[string][]tables.Record) {
 	data, err := os.ReadFile("testdata/2bfe3d4f.json")
 	if err == nil {
 		err = json.Unmarshal(data, &records)
@@ -110,7 +110,7 @@ func TestReleasedLeaderFindsItsFields(t *testing.T) {
 
 		p := newPlayer(t, "")
 		p.playAll(u.before)
-		_, records := p.Replica.IncidentTable(tableid.OpenIncidents, 0)
+		_, records := p.Replica.Tables().ListIfChanged(tables.OpenIncidents, 0)
 		if got, want := sharedFields(t, records), sharedFields(t, stored[name]); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s:\n got %v\nwant %v", name, got, want)
 		}
@@ -118,10 +118,10 @@ func TestReleasedLeaderFindsItsFields(t *testing.T) {
 }
 
 // sharedFields decodes the open incidents among some records, without the fields that a leader can do without.
-func sharedFields(t *testing.T, records []registry.IncidentRecord) map[string]any {
+func sharedFields(t *testing.T, records []tables.Record) map[string]any {
 	incidents := map[string]any{}
 	for _, r := range records {
-		if r.Table != tableid.OpenIncidents {
+		if r.Table != tables.OpenIncidents {
 			continue
 		}
 		var fields map[string]any

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 // The limits of the jobs that have a record. Declared jobs may take as many again, so that pings
@@ -33,7 +34,7 @@ type basis struct {
 
 func readBasis(r *registry.Replica, who core.Identity) basis {
 	record, expectation, heartbeats := ledger.JobKeys(who)
-	b := basis{stored: r.IncidentValue(record), expectation: r.IncidentValue(expectation), heartbeats: r.IncidentValue(heartbeats)}
+	b := basis{stored: r.Tables().Get(record), expectation: r.Tables().Get(expectation), heartbeats: r.Tables().Get(heartbeats)}
 	b.origin, b.restored = r.Origin(), r.WasRestored()
 	if b.epoch = r.Leases().EpochOf(who.NS, who.ID); b.epoch == 0 {
 		end, _ := r.Certificate(who.NS, who.ID)
@@ -195,7 +196,7 @@ func (j *Job) IsPlain() bool { return !j.recorded && j.basis.stored == "" }
 func (j *Job) Command(maxTTL time.Duration) *registry.WriteJob {
 	key, expectation, heartbeats := ledger.JobKeys(j.who)
 	c := &registry.WriteJob{Write: registry.WriteIncidents{
-		If:    []registry.IncidentRecord{{Key: heartbeats, Value: j.basis.heartbeats}},
+		If:    []tables.Record{{Key: heartbeats, Value: j.basis.heartbeats}},
 		Limit: MaxJobs, LimitPerNS: MaxJobsPerNS,
 	}}
 	if j.Declared != nil {
@@ -217,17 +218,17 @@ func (j *Job) Command(maxTTL time.Duration) *registry.WriteJob {
 		c.IfEpoch = &j.basis.epoch
 	}
 	if value != j.basis.stored {
-		c.Write.Records = []registry.IncidentRecord{{Key: key, Value: value}}
+		c.Write.Records = []tables.Record{{Key: key, Value: value}}
 	}
 	if j.undeclare {
-		c.Write.Records = append(c.Write.Records, registry.IncidentRecord{Key: expectation})
+		c.Write.Records = append(c.Write.Records, tables.Record{Key: expectation})
 	}
 	c.Ping, c.Pings, c.Leaves = *cmp.Or(j.ping, j.newPing()), j.ping != nil, j.leaves
 	if c.Pings || c.Write.Records != nil { // a heartbeat omits these conditions, which would copy the whole record
-		c.Write.If = append(c.Write.If, registry.IncidentRecord{Key: key, Value: j.basis.stored}, registry.IncidentRecord{Key: expectation, Value: j.basis.expectation})
+		c.Write.If = append(c.Write.If, tables.Record{Key: key, Value: j.basis.stored}, tables.Record{Key: expectation, Value: j.basis.expectation})
 	}
 	if value := j.encodeHeartbeats(); value != j.basis.heartbeats {
-		c.Write.Records = append(c.Write.Records, registry.IncidentRecord{Key: heartbeats, Value: value})
+		c.Write.Records = append(c.Write.Records, tables.Record{Key: heartbeats, Value: value})
 	}
 	if !c.Pings && c.Write.Records == nil {
 		return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 type replica struct{ *replicatest.Store }
@@ -132,7 +133,7 @@ func BenchmarkFullNamespace(b *testing.B) {
 	full := Load(r.View, "a", "0").basis.stored
 	for i := 1; i < MaxJobsPerNS; i++ {
 		key, _, _ := ledger.JobKeys(core.Identity{NS: "a", ID: strconv.Itoa(i)})
-		write := registry.WriteIncidents{Records: []registry.IncidentRecord{{Key: key, Value: full}}}
+		write := registry.WriteIncidents{Records: []tables.Record{{Key: key, Value: full}}}
 		r.apply(0, &registry.WriteJob{Write: write, Ping: registry.Ping{NS: "a", ID: key.Name, TTL: 1e9}, Pings: true})
 	}
 	s := r.sweeper()

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 // restoreAfter continues as if the present state were restored after a gap, which cluster time does not count.
@@ -51,7 +52,7 @@ func (r *replica) dropOrigin() {
 	stored, _ := decode(j.basis.stored)
 	stored.Origin = 0
 	key, _, _ := ledger.JobKeys(j.who)
-	r.apply(0, &registry.WriteIncidents{Records: []registry.IncidentRecord{{Key: key, Value: stored.encode()}}})
+	r.apply(0, &registry.WriteIncidents{Records: []tables.Record{{Key: key, Value: stored.encode()}}})
 }
 
 var hourly = TimingChange{Schedule: new("@hourly"), GraceMS: new(int64(120_000)), MaxDurationMS: new(int64(1_200_000))}

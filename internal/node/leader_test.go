@@ -223,7 +223,7 @@ func TestLockPassesOnDuringMassExpiry(t *testing.T) {
 		c.delayWrites(30 * time.Millisecond)
 		defer c.delayWrites(0)
 		sleep((1100 + 250) * time.Millisecond)
-		holder := readReplica(r.Node, func(r *registry.Replica) string { return r.Lock("default", "lock", 0).Holders[0].ID })
+		holder := readReplica(r.Node, func(r *registry.Replica) string { return r.Locks().Status("default", "lock", 0).Holders[0].ID })
 		if left := r.countLeases(); holder != "lock:2" || left < maxJudged {
 			c.t.Errorf("%s holds the lock while %d leases are left", holder, left)
 		}

@@ -76,7 +76,8 @@ type removalLog struct{ node *Node }
 // predecessors when it serves, and a cluster that has never served has none.
 func (l removalLog) Removed() (ids []string, current bool) {
 	current = l.node.terms.Serving() != 0 || !l.node.isFounded()
-	return readReplica(l.node, (*registry.Replica).RemovedServers), current
+	removed := readReplica(l.node, func(r *registry.Replica) []string { return r.Policy().RemovedServers() })
+	return removed, current
 }
 
 // Record implements membership.RemovalLog.

@@ -33,6 +33,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -279,7 +280,7 @@ func (n *Node) openLeader() error {
 		Expect:    n.cfg.BootstrapExpect,
 		Retention: n.cfg.Retention(),
 		Quotas: leader.Quotas{
-			PerNamespace: registry.Quotas{Leases: uint32(quotas.Leases), MailBytes: uint64(quotas.MailBytes)},
+			PerNamespace: policy.Quotas{Leases: uint32(quotas.Leases), MailBytes: uint64(quotas.MailBytes)},
 			Namespaces:   uint32(quotas.Namespaces),
 			OwnerMail:    n.cfg.OwnerMailLimit(),
 		},

@@ -8,6 +8,8 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func TestLeaderSetsTheLimitOfOwnerMail(t *testing.T) {
@@ -15,15 +17,15 @@ func TestLeaderSetsTheLimitOfOwnerMail(t *testing.T) {
 		setting, quota int64
 		want           uint64
 	}{
-		{0, 0, registry.DefaultOwnerMail},
-		{0, 1 << 30, registry.DefaultOwnerMail},
+		{0, 0, policy.DefaultOwnerMail},
+		{0, 1 << 30, policy.DefaultOwnerMail},
 		{0, 4 << 20, 1 << 20},
 		{3 << 20, 4 << 20, 3 << 20},
-		{-1, 4 << 20, registry.NoOwnerMailLimit},
+		{-1, 4 << 20, mail.NoOwnerLimit},
 	} {
 		runInBubble(t, func(c *cluster) {
 			r := c.startSingleNode(config.Config{Owners: config.OwnerLimits{MailBytes: tt.setting}, Quotas: config.Quotas{MailBytes: tt.quota}})
-			if got := readReplica(r.Node, func(r *registry.Replica) uint64 { return r.OwnerMailLimit() }); got != tt.want {
+			if got := readReplica(r.Node, func(r *registry.Replica) uint64 { return r.Policy().OwnerMailLimit() }); got != tt.want {
 				c.t.Errorf("owner-mail-bytes %d, namespace-mail-bytes %d: the limit is %d, want %d", tt.setting, tt.quota, got, tt.want)
 			}
 		})

@@ -22,6 +22,7 @@ import (
 	"github.com/rollcall/rollcall/internal/peer/peertest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // TestAReturnedNodeCountsAtOnce: Raft by itself may wait up to 10 s before it sends entries
@@ -202,7 +203,7 @@ func (c *cluster) sendMail(batches int) {
 	for batch := range batches {
 		e := registry.Entry{Wall: time.Now().UnixMilli(), Proposer: leader.name}
 		for i := range 16 {
-			send := &registry.Send{NS: "default", ID: fmt.Sprint("m", batch/10), TTL: 3_600_000, Body: registry.Body{Data: body}}
+			send := &registry.Send{NS: "default", ID: fmt.Sprint("m", batch/10), TTL: 3_600_000, Body: mail.Body{Data: body}}
 			binary.BigEndian.PutUint64(send.Message[8:], uint64(batch*16+i+1))
 			e.Commands = append(e.Commands, send)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lock"
 )
 
 // quorumTimeout is how long a request waits for a quorum. So a node without one refuses
@@ -37,7 +38,7 @@ func (n *Node) commit(ctx context.Context, c registry.Command) (registry.Result,
 // then share an entry with the next release, which halves the entries of a busy lock.
 func (n *Node) joinsLongQueue(cmd registry.Command) bool {
 	c, ok := cmd.(*registry.Contend)
-	return ok && !c.Try && readReplica(n, func(r *registry.Replica) bool { return r.HasLongQueue(c.Grant.NS, registry.LockName(c.Grant.ID)) })
+	return ok && !c.Try && readReplica(n, func(r *registry.Replica) bool { return r.Locks().HasLongQueue(c.Grant.NS, lock.Name(c.Grant.ID)) })
 }
 
 // isCrowdAck reports whether a command is one of the many acks of a message to a large room.

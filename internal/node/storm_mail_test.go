@@ -19,22 +19,22 @@ import (
 type mailClient struct {
 	*leaseClient
 	number    int
-	sent      int             // messages that it tried to send
-	last      uint64          // offset of the newest message
-	pending   map[string]mail // messages that were sent and not yet acknowledged by the reader, by id
+	sent      int                       // messages that it tried to send
+	last      uint64                    // offset of the newest message
+	pending   map[string]waitingMessage // messages that were sent and not yet acknowledged by the reader, by id
 	acked     []string
 	undecided map[string]bool // messages with a request whose outcome is not known, by id
 }
 
-// mail is a message that waits in the mailbox.
-type mail struct {
+// waitingMessage is a message that waits in the mailbox.
+type waitingMessage struct {
 	offset   uint64
 	body     string
 	attempts uint32
 }
 
 func newMailClient(w *leaseClient, number int) *mailClient {
-	return &mailClient{leaseClient: w, number: number, pending: make(map[string]mail), undecided: make(map[string]bool)}
+	return &mailClient{leaseClient: w, number: number, pending: make(map[string]waitingMessage), undecided: make(map[string]bool)}
 }
 
 func (p *mailClient) mailboxPath() string { return fmt.Sprint("/v1/mailboxes/box-", p.number) }
@@ -88,7 +88,7 @@ func (p *mailClient) sendMessage(ctx context.Context) {
 		p.t.Errorf("sent as number %d to box %d: %+v", p.last+1, p.number, sent)
 	}
 	p.last = sent.Offset
-	p.pending[id] = mail{offset: sent.Offset, body: body}
+	p.pending[id] = waitingMessage{offset: sent.Offset, body: body}
 	p.counts.sent++
 }
 

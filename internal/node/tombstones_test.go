@@ -40,7 +40,7 @@ func (c *cluster) chat(via *runningNode, messages int) {
 }
 
 func tombstoneBytes(r *runningNode) (bytes uint64) {
-	r.store.View(func(replica *registry.Replica, _ time.Duration) { bytes = replica.TombstoneBytes() })
+	r.store.View(func(replica *registry.Replica, _ time.Duration) { bytes = replica.Mail().TombstoneBytes() })
 	return bytes
 }
 

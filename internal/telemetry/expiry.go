@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // Expired tokens have a bound of their own, so that they do not crowd out valid ones.
@@ -33,8 +35,8 @@ func (Expiry) Describe(ch chan<- *prometheus.Desc) { send(ch, tokenExpiry, tlsEx
 
 // Collect implements prometheus.Collector.
 func (e Expiry) Collect(ch chan<- prometheus.Metric) {
-	var tokens []registry.TokenExpiry
-	e.View(func(r *registry.Replica, _ time.Duration) { tokens = r.TokenExpiries() })
+	var tokens []policy.TokenExpiry
+	e.View(func(r *registry.Replica, _ time.Duration) { tokens = r.Policy().TokenExpiries() })
 	for _, t := range nearest(tokens, time.Now()) {
 		ch <- gauge(tokenExpiry, float64(t.At)/1000, t.ID)
 	}
@@ -44,8 +46,8 @@ func (e Expiry) Collect(ch chan<- prometheus.Metric) {
 }
 
 // nearest returns the tokens that expired last and those that expire next. It sorts its argument.
-func nearest(tokens []registry.TokenExpiry, now time.Time) []registry.TokenExpiry {
-	sorting.Func(tokens, func(a, b registry.TokenExpiry) int {
+func nearest(tokens []policy.TokenExpiry, now time.Time) []policy.TokenExpiry {
+	sorting.Func(tokens, func(a, b policy.TokenExpiry) int {
 		return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.ID, b.ID))
 	})
 	firstAfter := func(t time.Time) int {

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lock"
 )
 
 const (
@@ -116,15 +117,15 @@ func (l *Locks) Run(ctx context.Context) {
 
 // refresh retires old series, and gives free places to the locks with the oldest holders.
 func (l *Locks) refresh() {
-	var found []registry.LockTrace
+	var found []lock.Trace
 	l.view(func(r *registry.Replica, _ time.Duration) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.retire(r)
-		found = r.LocksInUse(l.hasPlace)
-		l.queued = slices.ContainsFunc(found, func(t registry.LockTrace) bool { return l.listed[t.Name] == nil })
+		found = r.Locks().InUse(l.hasPlace)
+		l.queued = slices.ContainsFunc(found, func(t lock.Trace) bool { return l.listed[t.Name] == nil })
 	})
-	sorting.Func(found, func(a, b registry.LockTrace) int { return cmp.Compare(a.Epoch, b.Epoch) })
+	sorting.Func(found, func(a, b lock.Trace) int { return cmp.Compare(a.Epoch, b.Epoch) })
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, t := range found {
@@ -138,7 +139,7 @@ func (l *Locks) retire(r *registry.Replica) {
 	var retired []core.Identity
 	now := time.Now()
 	for name, one := range l.listed {
-		switch usage, free := r.LockUsage(name, 0), now.Sub(one.seen); {
+		switch usage, free := r.Locks().Usage(name, 0), now.Sub(one.seen); {
 		case usage.Regular:
 			one.seen = now
 		case free > keepFreeLock, free > briefLock && one.seen.Sub(one.since) < briefLock && !l.hasPlace(name.NS):
@@ -179,7 +180,7 @@ func (l *Locks) Collect(ch chan<- prometheus.Metric) {
 
 type lockRow struct {
 	lockSeries
-	registry.LockUsage
+	lock.Usage
 }
 
 // read returns the listed locks, and how many others are in use.
@@ -192,9 +193,9 @@ func (l *Locks) read() (rows []lockRow, unlisted int) {
 	var all, listed int
 	for part := range slices.Chunk(rows, lookupsPerLock) {
 		l.view(func(r *registry.Replica, _ time.Duration) {
-			all = r.CountLocks()
+			all = r.Locks().CountRegular()
 			for i := range part {
-				if part[i].LockUsage = r.LockUsage(part[i].name, namedHolders); part[i].Regular {
+				if part[i].Usage = r.Locks().Usage(part[i].name, namedHolders); part[i].Regular {
 					listed++
 				}
 			}

@@ -4,7 +4,9 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 var (
@@ -25,8 +27,8 @@ func (Mail) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (view Mail) Collect(ch chan<- prometheus.Metric) {
-	var t registry.MailTotals
-	view(func(r *registry.Replica, _ time.Duration) { t = r.MailTotals() })
+	var t mail.Totals
+	view(func(r *registry.Replica, _ time.Duration) { t = r.Mail().Totals() })
 	ch <- gauge(mailMessages, t.Pending)
 	ch <- gauge(mailBytes, t.Bytes)
 	ch <- gauge(mailLimit, t.LimitBytes)

@@ -18,6 +18,8 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // testNode applies entries to a replica and reports them, as a node does.
@@ -198,7 +200,7 @@ func TestExpiredTokensCrowdOutNoValidOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, start := newTestNode(0), time.Now()
 		for i := 1; i <= 300; i++ {
-			n.Apply(&registry.CreateToken{Token: registry.Token{ID: fmt.Sprintf("%03d", i), ExpiresAt: start.Add(time.Duration(i) * time.Second).UnixMilli()}})
+			n.Apply(&registry.CreateToken{Token: policy.Token{ID: fmt.Sprintf("%03d", i), ExpiresAt: start.Add(time.Duration(i) * time.Second).UnixMilli()}})
 		}
 		wantIDs := func(first, last int64) {
 			t.Helper()
@@ -227,7 +229,7 @@ func TestToleranceIsNeverNegative(t *testing.T) {
 
 func TestMailReportsTheLimitInForce(t *testing.T) {
 	n := newTestNode(0)
-	n.Apply(&registry.Serve{Term: 1, ClusterID: "c", Retention: registry.Retention{Mail: registry.MailLimits{TotalBytes: 1000}}})
+	n.Apply(&registry.Serve{Term: 1, ClusterID: "c", Retention: registry.Retention{Mail: mail.Limits{TotalBytes: 1000}}})
 	want(t, Mail(n.View), "mail_limit_bytes", "1000")
 }
 

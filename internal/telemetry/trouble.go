@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lock"
 )
 
 var (
@@ -115,9 +116,9 @@ func (t Trouble) judge(one troubledThing) (state, severity string) {
 		}
 		return thing.Down, severity
 	case one.kind == thing.Lock && (state == thing.Recovering || state == thing.Flapping): // its incident counts the waiters as healthy
-		var usage registry.LockUsage
+		var usage lock.Usage
 		t.View(func(r *registry.Replica, _ time.Duration) {
-			usage = r.LockUsage(core.Identity{NS: one.ns, ID: one.in.Subject.Name}, 0)
+			usage = r.Locks().Usage(core.Identity{NS: one.ns, ID: one.in.Subject.Name}, 0)
 		})
 		if usage.Holders == 0 && usage.Blocked > 0 {
 			state = thing.Blocked

@@ -23,7 +23,7 @@ const (
 	ClockStepRules     = 1 // the wall time of entries may go back, see nextWall
 	RenewedAtRules     = 1 // Certificate.RenewedAt
 	SpareNackedRules   = 1 // an Ack up to an offset spares nacked messages
-	MailWeightRules    = 1 // mailboxes count against MailLimits.TotalBytes, and tombstones do not
+	MailWeightRules    = 1 // mailboxes count against Limits.TotalBytes, and tombstones do not
 	MailGapRules       = 1 // a mailbox that is forgotten leaves its gap behind
 
 	TokenRules = 2 // CreateToken, RevokeToken, SetQuotas and Evict.By
@@ -54,7 +54,7 @@ const (
 	DrainRules     = 5 // Grant.Continues, kept drains, and a Patch that reports a check; see drain.go
 	MetaOrderRules = 5 // a membership records when each key of its meta was written; Written
 	StrictRules    = 5 // Strict and After of Send and Deliver
-	MissRules      = 5 // a mailbox records lost messages to services, see MailMiss
+	MissRules      = 5 // a mailbox records lost messages to services, see Miss
 	FleetRules     = 5 // DeleteMail.Message, and a declared id keeps its newest end record
 
 	ForgetRules       = 6 // ForgetOwner

@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 const (
 	tokenIDs    = 6 // few enough that commands meet on the same token
 	firstTokens = 2
-	keyIDs      = registry.MaxActiveTicketKeys + 3
+	keyIDs      = policy.MaxActiveTicketKeys + 3
 )
 
 // admin is a client that creates and revokes tokens and ticket keys, changes the quotas, runs
@@ -77,7 +78,7 @@ func (a *admin) handleTimer() {
 		}
 	case 7, 8, 9:
 		if id := keyID(r.n(keyIDs)); r.p(0.7) {
-			a.submit(&registry.AddTicketKey{Key: registry.TicketKey{NS: ns, ID: id, Algorithm: "EdDSA", Public: id}})
+			a.submit(&registry.AddTicketKey{Key: policy.TicketKey{NS: ns, ID: id, Algorithm: "EdDSA", Public: id}})
 		} else {
 			a.submit(&registry.RevokeTicketKey{NS: ns, ID: id})
 		}
@@ -96,9 +97,9 @@ func firstToken(i int) [32]byte { return [32]byte{'f', byte(i)} }
 // another.
 func (a *admin) createToken() {
 	r := &a.random
-	t := registry.Token{ID: tokenID(r.n(tokenIDs)), Role: "reader", Hash: [32]byte{byte(r.n(2))}}
+	t := policy.Token{ID: tokenID(r.n(tokenIDs)), Role: "reader", Hash: [32]byte{byte(r.n(2))}}
 	if r.p(0.4) {
-		t.Role = registry.AdminRole
+		t.Role = policy.AdminRole
 	}
 	if r.p(0.3) {
 		t.Namespaces = []string{ns}
@@ -112,7 +113,7 @@ func (a *admin) createToken() {
 // setQuotas sets quotas that are close to what is in use, or lifts them.
 func (a *admin) setQuotas(n *node) {
 	r := &a.random
-	var q registry.Quotas
+	var q policy.Quotas
 	if r.p(0.6) {
 		q.Leases = uint32(max(1, n.replica.Leases().Len()-2+r.n(6)))
 	}
@@ -167,7 +168,7 @@ func (a *admin) checkRestore(n *node) {
 	}
 	r.Restart(registry.Restoration{
 		At: registry.Position{Index: index + 1, Term: n.term}, Revision: n.replica.Revision() + 1,
-		ClusterID: n.replica.ClusterID(), Rules: n.replica.Rules(), Policy: n.replica.Policy(),
+		ClusterID: n.replica.ClusterID(), Rules: n.replica.Rules(), Policy: n.replica.Policy().Snapshot(),
 	})
 	a.w.report.Restores++
 	a.w.oracle.policy.checkState("the restored backup", r.State, index)

@@ -5,12 +5,13 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // deliveryOracle knows the messages to owners and rooms, and which mailboxes must or may have a copy.
 type deliveryOracle struct {
 	w       *World
-	sent    map[registry.MessageID]*delivery
+	sent    map[mail.MessageID]*delivery
 	waiting []*delivery // for owners, and not acknowledged yet
 	inboxes [ids][]messageCopy
 
@@ -58,7 +59,7 @@ func (o *deliveryOracle) checkDeliver(c *registry.Deliver, res *registry.Result)
 	if d == nil {
 		d, want = o.add(c), core.OK
 	}
-	if res.Code != want || res.Fanout == nil || *res.Fanout != (registry.Fanout{Recipients: d.recipients}) {
+	if res.Code != want || res.Fanout == nil || *res.Fanout != (mail.Fanout{Recipients: d.recipients}) {
 		o.w.fail("promise 8: message %s has code %d and %+v, want %d and %d recipients", c.Body.Data, res.Code, res.Fanout, want, d.recipients)
 	}
 }
@@ -161,7 +162,7 @@ func (o *deliveryOracle) checkMailbox(n *node, id string) {
 	o.checkLimit(n)
 	for _, owner := range owners {
 		want := len(slices.DeleteFunc(slices.Clone(o.waiting), func(d *delivery) bool { return d.Owner != owner }))
-		if got := n.replica.Waiting(ns, owner); got != want {
+		if got := n.replica.Mail().Waiting(ns, owner); got != want {
 			o.w.fail("promise 8: %d messages wait for %s on %s, want %d", got, owner, n.name, want)
 		}
 	}
@@ -173,7 +174,7 @@ func (o *deliveryOracle) checkMessages(n *node, id string, inbox []messageCopy) 
 	last := -1
 	for _, m := range n.pendingMessages(id) {
 		d := o.sent[m.ID]
-		body, err := registry.DecodeBody(n.readBody(m.Key))
+		body, err := mail.DecodeBody(n.readBody(m.Key))
 		switch {
 		case indexOfCopy(inbox, d) < 0 || slices.Contains(read, d):
 			o.w.fail("promise 8: %s reads message %x on %s, which is not for it, or twice", id, m.ID, n.name)

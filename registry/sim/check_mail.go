@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // mailOracle knows all messages that were ever sent, in committed order, and their
@@ -18,7 +19,7 @@ type mailOracle struct {
 	cluster   uint64 // cluster time in milliseconds
 	floor     uint64
 	mailboxes [mailboxCount]mailbox
-	texts     map[string]registry.MessageID
+	texts     map[string]mail.MessageID
 	touched   bool // the present entry has changed a mailbox
 }
 
@@ -33,10 +34,10 @@ type mailbox struct {
 
 // mailMessage is a message at one offset.
 type mailMessage struct {
-	id              registry.MessageID
+	id              mail.MessageID
 	offset          uint64
-	state           registry.MessageState // 0: it was queued again at another offset
-	kept            bool                  // the registry remembers the message
+	state           mail.MessageState // 0: it was queued again at another offset
+	kept            bool              // the registry remembers the message
 	strict          bool
 	retained        bool   // it has failed under the rules for programs
 	blockedAt       uint64 // index of the entry from which it has held back later messages, or 0
@@ -56,7 +57,7 @@ func (g *mailOracle) reset(w *World) {
 	texts := g.texts
 	clear(texts)
 	if texts == nil {
-		texts = make(map[string]registry.MessageID)
+		texts = make(map[string]mail.MessageID)
 	}
 	*g = mailOracle{w: w, texts: texts}
 }
@@ -64,7 +65,7 @@ func (g *mailOracle) reset(w *World) {
 // mailboxOf returns the mailbox of an id. Only the first clients have one.
 func (g *mailOracle) mailboxOf(id string) *mailbox { return &g.mailboxes[g.w.clientIndex(id)] }
 
-func (b *mailbox) inState(state registry.MessageState) []*mailMessage {
+func (b *mailbox) inState(state mail.MessageState) []*mailMessage {
 	var list []*mailMessage
 	for _, l := range b.all {
 		if l.kept && l.state == state {
@@ -77,7 +78,7 @@ func (b *mailbox) inState(state registry.MessageState) []*mailMessage {
 // countPending returns the number of pending messages.
 func (b *mailbox) countPending() (n int) {
 	for _, l := range b.all {
-		if l.kept && l.state == registry.MessagePending {
+		if l.kept && l.state == mail.MessagePending {
 			n++
 		}
 	}
@@ -86,20 +87,20 @@ func (b *mailbox) countPending() (n int) {
 
 // isFull reports whether a mailbox refuses another message.
 func (b *mailbox) isFull() bool {
-	retained := slices.DeleteFunc(b.inState(registry.MessageDead), func(l *mailMessage) bool { return !l.retained })
+	retained := slices.DeleteFunc(b.inState(mail.MessageDead), func(l *mailMessage) bool { return !l.retained })
 	return b.countPending()+len(retained) >= int(mailLimits.Messages)
 }
 
 // diesAtExpiry reports whether a pending message has failed, or has waited behind a failure.
 func (g *mailOracle) diesAtExpiry(b *mailbox, l *mailMessage) bool {
-	if !g.isReliable() || l.state != registry.MessagePending {
+	if !g.isReliable() || l.state != mail.MessagePending {
 		return false
 	}
 	if l.attempts > 0 || l.retained || l.offset <= b.heldUpTo {
 		return true
 	}
 
-	pending := b.inState(registry.MessagePending)
+	pending := b.inState(mail.MessagePending)
 	first := slices.IndexFunc(pending, func(m *mailMessage) bool { return m.strict || m.blockedAt != 0 })
 	return first >= 0 && pending[first].blockedAt != 0 && pending[first].offset < l.offset
 }
@@ -109,20 +110,20 @@ func (g *mailOracle) isReliable() bool { return g.w.oracle.rules >= core.Reliabl
 
 // unblock is called for a message that is about to end or die.
 func (b *mailbox) unblock(l *mailMessage) {
-	if l.state == registry.MessagePending && l.blockedAt != 0 {
+	if l.state == mail.MessagePending && l.blockedAt != 0 {
 		b.heldUpTo = b.last
 	}
 }
 
 func (g *mailOracle) makeDeadLetter(e *entry, b *mailbox, l *mailMessage) {
 	b.unblock(l)
-	l.state = registry.MessageDead
+	l.state = mail.MessageDead
 	l.retained = g.isReliable()
 	l.until = g.cluster + mailLimits.DeadMS
 	l.left, l.over = e.index, e.index
 }
 
-func (b *mailbox) findMessage(id registry.MessageID) *mailMessage {
+func (b *mailbox) findMessage(id mail.MessageID) *mailMessage {
 	for _, l := range slices.Backward(b.all) {
 		if l.kept && l.id == id {
 			return l
@@ -135,7 +136,7 @@ func (b *mailbox) findMessage(id registry.MessageID) *mailMessage {
 type mailAnswer struct {
 	code     core.Code
 	revision uint64
-	did      registry.MailResult
+	did      mail.Effect
 }
 
 func (g *mailOracle) nextRevision(b *mailbox) uint64 {
@@ -144,7 +145,7 @@ func (g *mailOracle) nextRevision(b *mailbox) uint64 {
 	return b.changed
 }
 
-func (g *mailOracle) makeAnswer(code core.Code, revision uint64, b *mailbox, did registry.MailResult) mailAnswer {
+func (g *mailOracle) makeAnswer(code core.Code, revision uint64, b *mailbox, did mail.Effect) mailAnswer {
 	did.Pending = b.countPending()
 	return mailAnswer{code, revision, did}
 }
@@ -156,14 +157,14 @@ func (g *mailOracle) refuse(code core.Code) mailAnswer {
 // appendMessage appends a message to a mailbox.
 func (g *mailOracle) appendMessage(e *entry, b *mailbox, l *mailMessage) {
 	b.last++
-	l.offset, l.state, l.kept, l.sent, l.stamped = b.last, registry.MessagePending, true, e.index, e.proposed
+	l.offset, l.state, l.kept, l.sent, l.stamped = b.last, mail.MessagePending, true, e.index, e.proposed
 	l.until = g.cluster + l.ttl
 	l.deadline = l.until
 	b.all = append(b.all, l)
 }
 
-func (l *mailMessage) message() registry.Message {
-	return registry.Message{ID: l.id, Offset: l.offset, State: l.state, Attempts: l.attempts, Strict: l.strict}
+func (l *mailMessage) message() mail.Message {
+	return mail.Message{ID: l.id, Offset: l.offset, State: l.state, Attempts: l.attempts, Strict: l.strict}
 }
 
 func (g *mailOracle) applySend(e *entry, c *registry.Send) mailAnswer {
@@ -172,7 +173,7 @@ func (g *mailOracle) applySend(e *entry, c *registry.Send) mailAnswer {
 	}
 	b := g.mailboxOf(c.ID)
 	if l := b.findMessage(c.Message); l != nil {
-		return g.makeAnswer(core.Duplicate, g.w.oracle.revision, b, registry.MailResult{Message: l.message()})
+		return g.makeAnswer(core.Duplicate, g.w.oracle.revision, b, mail.Effect{Message: l.message()})
 	}
 	if b.isFull() {
 		return g.refuse(core.MailboxFull)
@@ -191,13 +192,13 @@ func (g *mailOracle) applySend(e *entry, c *registry.Send) mailAnswer {
 		g.w.fail("promise 2: %q was sent once and is in the mailbox twice", l.text)
 	}
 	g.texts[l.text] = l.id
-	return g.makeAnswer(core.OK, revision, b, registry.MailResult{Message: l.message()})
+	return g.makeAnswer(core.OK, revision, b, mail.Effect{Message: l.message()})
 }
 
 // knowsAny says whether the mailbox remembers one of these messages. It is true if
 // there are none.
-func (b *mailbox) knowsAny(ids []registry.MessageID) bool {
-	return len(ids) == 0 || slices.ContainsFunc(ids, func(id registry.MessageID) bool { return b.findMessage(id) != nil })
+func (b *mailbox) knowsAny(ids []mail.MessageID) bool {
+	return len(ids) == 0 || slices.ContainsFunc(ids, func(id mail.MessageID) bool { return b.findMessage(id) != nil })
 }
 
 // endedUpTo says whether an ack up to an offset ends a pending message. From rules
@@ -217,15 +218,15 @@ func (g *mailOracle) applyAck(e *entry, c *registry.Ack) mailAnswer {
 	if !b.knowsAny(c.Messages) {
 		return g.refuse(core.NoMessage)
 	}
-	revision, did := g.w.oracle.revision, registry.MailResult{}
-	for _, l := range b.inState(registry.MessagePending) {
+	revision, did := g.w.oracle.revision, mail.Effect{}
+	for _, l := range b.inState(mail.MessagePending) {
 		if !g.endedUpTo(l, c.UpTo) && !slices.Contains(c.Messages, l.id) {
 			continue
 		}
 		if did.Acked++; did.Acked == 1 {
 			revision = g.nextRevision(b)
 		}
-		g.endMessage(e, b, l, registry.MessageAcked)
+		g.endMessage(e, b, l, mail.MessageAcked)
 	}
 	return g.makeAnswer(core.OK, revision, b, did)
 }
@@ -235,8 +236,8 @@ func (g *mailOracle) applyNack(e *entry, c *registry.Nack) mailAnswer {
 	if !b.knowsAny(c.Messages) {
 		return g.refuse(core.NoMessage)
 	}
-	revision, did := g.w.oracle.revision, registry.MailResult{}
-	for _, l := range b.inState(registry.MessagePending) {
+	revision, did := g.w.oracle.revision, mail.Effect{}
+	for _, l := range b.inState(mail.MessagePending) {
 		if !slices.Contains(c.Messages, l.id) || c.Attempt != l.attempts+1 {
 			continue
 		}
@@ -261,7 +262,7 @@ func (g *mailOracle) applyNack(e *entry, c *registry.Nack) mailAnswer {
 
 // trimDead expires the oldest dead letters beyond the limit, except for retained ones.
 func (g *mailOracle) trimDead(e *entry, b *mailbox) {
-	dead := slices.DeleteFunc(b.inState(registry.MessageDead), func(l *mailMessage) bool { return l.retained })
+	dead := slices.DeleteFunc(b.inState(mail.MessageDead), func(l *mailMessage) bool { return l.retained })
 	slices.SortStableFunc(dead, func(x, y *mailMessage) int { return cmp.Compare(x.until, y.until) })
 	for _, l := range dead[:max(0, len(dead)-int(mailLimits.Dead))] {
 		g.expireMessage(e, b, l)
@@ -269,8 +270,8 @@ func (g *mailOracle) trimDead(e *entry, b *mailbox) {
 }
 
 func (g *mailOracle) applyRedeliver(c *registry.Redeliver) {
-	for _, l := range g.mailboxOf(c.ID).inState(registry.MessagePending) {
-		if slices.Contains(c.Deliveries, registry.Delivery{Offset: l.offset, Attempts: l.attempts}) {
+	for _, l := range g.mailboxOf(c.ID).inState(mail.MessagePending) {
+		if slices.Contains(c.Deliveries, mail.Delivery{Offset: l.offset, Attempts: l.attempts}) {
 			l.redelivered, l.due = l.attempts, 0
 		}
 	}
@@ -279,7 +280,7 @@ func (g *mailOracle) applyRedeliver(c *registry.Redeliver) {
 func (g *mailOracle) applyRequeue(e *entry, c *registry.Requeue) mailAnswer {
 	b := g.mailboxOf(c.ID)
 	l := b.findMessage(c.Message)
-	if l == nil || l.state != registry.MessageDead {
+	if l == nil || l.state != mail.MessageDead {
 		return g.refuse(core.NoMessage)
 	}
 	if !l.retained && b.isFull() {
@@ -289,7 +290,7 @@ func (g *mailOracle) applyRequeue(e *entry, c *registry.Requeue) mailAnswer {
 	again := &mailMessage{id: l.id, ttl: l.ttl, text: l.text, sender: l.sender, added: l.added, strict: l.strict, retained: l.retained}
 	l.state, l.kept = 0, false
 	g.appendMessage(e, b, again)
-	return g.makeAnswer(core.OK, revision, b, registry.MailResult{Message: again.message()})
+	return g.makeAnswer(core.OK, revision, b, mail.Effect{Message: again.message()})
 }
 
 // beginEntry advances cluster time by that of an entry. The first entry of a term does
@@ -331,7 +332,7 @@ func (g *mailOracle) followCommand(e *entry, c registry.Command, res *registry.R
 	got := mailAnswer{code: res.Code, revision: res.Revision}
 	if res.Mail != nil {
 		got.did = *res.Mail
-		got.did.Message.Size, got.did.Message.Key = 0, registry.BodyKey{}
+		got.did.Message.Size, got.did.Message.Key = 0, mail.BodyKey{}
 	}
 	if got != want {
 		g.w.fail("promise 8: entry %d: %T answered %+v, want %+v", e.index, c, got, want)
@@ -372,14 +373,14 @@ func (g *mailOracle) endEntry(n *node, e *entry) {
 }
 
 func (g *mailOracle) checkMailbox(n *node, id string, b *mailbox) {
-	pending, dead := b.inState(registry.MessagePending), b.inState(registry.MessageDead)
-	got := n.replica.Mailbox(ns, id, 0)
+	pending, dead := b.inState(mail.MessagePending), b.inState(mail.MessageDead)
+	got := n.replica.Mail().Mailbox(ns, id, 0)
 	if got.Pending != len(pending) || got.Dead != len(dead) || got.Tombstones != len(b.tombstones) || got.Last != b.last || got.Revision != b.changed {
 		g.w.fail("promise 8: the mailbox of %s is %+v, want %d pending, %d dead, %d tombstones, last %d, revision %d",
 			id, got, len(pending), len(dead), len(b.tombstones), b.last, b.changed)
 	}
 	for _, l := range slices.Concat(pending, dead, b.tombstones) {
-		m, ok := n.replica.Message(ns, id, l.id)
+		m, ok := n.replica.Mail().Message(ns, id, l.id)
 		if !ok || m.Offset != l.offset || m.State != l.state || m.Attempts != l.attempts {
 			g.w.fail("promise 8: message %d of %s is %+v, want %+v", l.offset, id, m, *l)
 		}
@@ -397,10 +398,10 @@ func (g *mailOracle) checkPendingCount(l *leaseModel, told int) {
 }
 
 // endMessage ends a message and remembers it as a tombstone.
-func (g *mailOracle) endMessage(e *entry, b *mailbox, l *mailMessage, state registry.MessageState) {
+func (g *mailOracle) endMessage(e *entry, b *mailbox, l *mailMessage, state mail.MessageState) {
 	b.unblock(l)
 	l.state, l.until, l.left = state, g.cluster, cmp.Or(l.left, e.index)
-	if l.over == 0 || state == registry.MessageExpired {
+	if l.over == 0 || state == mail.MessageExpired {
 		l.over = e.index
 	}
 	b.tombstones = append(b.tombstones, l)
@@ -418,10 +419,10 @@ func (b *mailbox) forgetTombstone() {
 func (g *mailOracle) expireMessage(e *entry, b *mailbox, l *mailMessage) {
 	g.nextRevision(b)
 	g.w.report.Expired++
-	if lived := e.proposed - l.stamped; l.state == registry.MessagePending && lived < onFastestClock(time.Duration(l.ttl)*time.Millisecond) {
+	if lived := e.proposed - l.stamped; l.state == mail.MessagePending && lived < onFastestClock(time.Duration(l.ttl)*time.Millisecond) {
 		g.w.fail("promise 8: message %d expired after %v, its TTL is %d ms", l.offset, lived, l.ttl)
 	}
-	g.endMessage(e, b, l, registry.MessageExpired)
+	g.endMessage(e, b, l, mail.MessageExpired)
 }
 
 // ageMessages lets messages, tombstones and mailboxes expire, after the commands of an
@@ -474,7 +475,7 @@ func (g *mailOracle) nextExpired() (of *mailbox, first *mailMessage) {
 	for i := range g.mailboxes {
 		b := &g.mailboxes[i]
 		for _, l := range b.all {
-			live := l.kept && (l.state == registry.MessagePending || l.state == registry.MessageDead)
+			live := l.kept && (l.state == mail.MessagePending || l.state == mail.MessageDead)
 			if live && l.until <= g.cluster && (first == nil || expiresSooner(b, l, of, first)) {
 				of, first = b, l
 			}

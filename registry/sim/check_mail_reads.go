@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -19,7 +20,7 @@ func (g *mailOracle) checkAnswer(p *mailClient, req *request) {
 			g.w.fail("promise 1: %q was acknowledged, but is not committed", c.Body.Data)
 		}
 	case *registry.Ack:
-		for _, l := range g.mailboxOf(c.ID).inState(registry.MessagePending) {
+		for _, l := range g.mailboxOf(c.ID).inState(mail.MessagePending) {
 			// A redelivery may have been recorded after the ack; applyAck has checked those before it.
 			if g.endedUpTo(l, c.UpTo) && l.redelivered == 0 {
 				g.w.fail("promise 1: the ack up to %d was acknowledged, but message %d is still pending", c.UpTo, l.offset)
@@ -30,7 +31,7 @@ func (g *mailOracle) checkAnswer(p *mailClient, req *request) {
 
 // checkPage compares a page from a replica with the entries that the replica has
 // applied.
-func (g *mailOracle) checkPage(n *node, p *mailClient, page *registry.MessagePage, now uint64) {
+func (g *mailOracle) checkPage(n *node, p *mailClient, page *mail.Page, now uint64) {
 	b, after := g.mailboxOf(p.id()), p.after
 	last, reached := uint64(0), n.replica.Index()
 	for i := range page.Messages {
@@ -83,7 +84,7 @@ func (b *mailbox) firstOffset() uint64 {
 }
 
 // checkRead checks one message on a page.
-func (g *mailOracle) checkRead(n *node, m *registry.Message, l *mailMessage, now, reached uint64) {
+func (g *mailOracle) checkRead(n *node, m *mail.Message, l *mailMessage, now, reached uint64) {
 	switch {
 	case l.id != m.ID || l.sent > reached:
 		g.w.fail("promise 8: message %d has the id %x and was sent by entry %d, but was read after entry %d with the id %x", l.offset, l.id, l.sent, reached, m.ID)
@@ -96,14 +97,14 @@ func (g *mailOracle) checkRead(n *node, m *registry.Message, l *mailMessage, now
 	case m.Attempts == l.attempts && l.due > now:
 		g.w.fail("promise 8: message %d was read %d ms before it is due", l.offset, l.due-now)
 	}
-	if body, err := registry.DecodeBody(n.readBody(m.Key)); err != nil || string(body.Data) != l.text {
+	if body, err := mail.DecodeBody(n.readBody(m.Key)); err != nil || string(body.Data) != l.text {
 		g.w.fail("promise 8: the body of message %d on %s is %q (%v), want %q", l.offset, n.name, body.Data, err, l.text)
 	}
 }
 
 // readBody returns the body of a message, from the replica or from the image.
-func (n *node) readBody(key registry.BodyKey) []byte {
-	if record, known := n.replica.Record(record.KindBody, key[:]); known {
+func (n *node) readBody(key mail.BodyKey) []byte {
+	if record, known := n.replica.Mail().Unflushed(record.KindBody, key[:]); known {
 		return record
 	}
 	return n.disk.records[string(append([]byte{byte(record.KindBody)}, key[:]...))]
@@ -111,13 +112,13 @@ func (n *node) readBody(key registry.BodyKey) []byte {
 
 // checkUnread checks a message that the page could hold. If it is not there, there must
 // be a reason.
-func (g *mailOracle) checkUnread(n *node, b *mailbox, page *registry.MessagePage, l *mailMessage, now, reached uint64) {
+func (g *mailOracle) checkUnread(n *node, b *mailbox, page *mail.Page, l *mailMessage, now, reached uint64) {
 	if l.deadline <= now && g.diesAtExpiry(b, l) {
 		return
 	}
 
-	expired := l.state == registry.MessageExpired && l.over <= reached || l.over == 0 && l.deadline <= now
-	read := slices.ContainsFunc(page.Messages, func(m registry.Message) bool { return m.Offset == l.offset })
+	expired := l.state == mail.MessageExpired && l.over <= reached || l.over == 0 && l.deadline <= now
+	read := slices.ContainsFunc(page.Messages, func(m mail.Message) bool { return m.Offset == l.offset })
 	switch gap := page.Gap; {
 	case expired && (gap == nil || l.offset < gap.From || l.offset > gap.To):
 		g.w.fail("promise 8: message %d expired, and %s showed no gap (%v)", l.offset, n.name, gap)

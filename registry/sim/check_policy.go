@@ -6,6 +6,8 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // messageOverhead is what a message counts against the quota in addition to its body.
@@ -18,7 +20,7 @@ type policyOracle struct {
 	tokens       []token
 	firstRevoked [firstTokens]uint64 // index of the entry that revoked each first token, or 0
 	keys         [keyIDs]lifespan
-	quotas       registry.Quotas
+	quotas       policy.Quotas
 	quotasSet    uint64 // index of the entry that set them
 }
 
@@ -33,7 +35,7 @@ func (s lifespan) matches(index uint64, known bool, revokedAt int64) bool {
 func reached(entry, index uint64) bool { return entry != 0 && entry <= index }
 
 type token struct {
-	registry.Token
+	policy.Token
 	lifespan
 }
 
@@ -81,7 +83,7 @@ func (g *policyOracle) apply(e *entry, c registry.Command) core.Code {
 	return core.OK
 }
 
-func (g *policyOracle) create(e *entry, t *registry.Token) core.Code {
+func (g *policyOracle) create(e *entry, t *policy.Token) core.Code {
 	switch old := g.find(t.ID); {
 	case old == nil:
 		g.tokens = append(g.tokens, token{*t, lifespan{created: e.index}})
@@ -106,7 +108,7 @@ func (g *policyOracle) addKey(e *entry, k *lifespan) core.Code {
 		return core.Ended
 	case k.created != 0:
 		return core.Duplicate
-	case active >= registry.MaxActiveTicketKeys:
+	case active >= policy.MaxActiveTicketKeys:
 		return core.TooManyTokens
 	}
 	k.created = e.index
@@ -128,7 +130,7 @@ func (g *policyOracle) revoke(e *entry, t *lifespan) core.Code {
 // revokeFirst revokes a first token, unless that would lock all admins out.
 func (g *policyOracle) revokeFirst(e *entry, revoked *uint64) core.Code {
 	isAdmin := func(t token) bool {
-		return t.Role == registry.AdminRole && t.Namespaces == nil && t.revoked == 0 && (t.ExpiresAt == 0 || t.ExpiresAt > g.w.oracle.wall)
+		return t.Role == policy.AdminRole && t.Namespaces == nil && t.revoked == 0 && (t.ExpiresAt == 0 || t.ExpiresAt > g.w.oracle.wall)
 	}
 	switch {
 	case *revoked != 0:
@@ -144,24 +146,24 @@ func (g *policyOracle) revokeFirst(e *entry, revoked *uint64) core.Code {
 // revoked ever comes back, neither with a restart nor with a restore.
 func (g *policyOracle) checkState(name string, s *registry.State, index uint64) {
 	for i, want := range g.keys {
-		if got, known := s.TicketKey(ns, keyID(i)); !want.matches(index, known, got.RevokedAt) {
+		if got, known := s.Policy().TicketKey(ns, keyID(i)); !want.matches(index, known, got.RevokedAt) {
 			g.w.fail("policy: key %d has the entries %+v, but %s has %+v after entry %d", i, want, name, got, index)
 		}
 	}
 	for _, want := range g.tokens {
-		got, known := s.Token(want.ID)
+		got, known := s.Policy().Token(want.ID)
 		if !want.matches(index, known, got.RevokedAt) || known && got.Hash != want.Hash {
 			g.w.fail("policy: token %s was created by entry %d and revoked by entry %d, but %s has %+v after entry %d",
 				want.ID, want.created, want.revoked, name, got, index)
 		}
 	}
 	for i, revoked := range g.firstRevoked {
-		if s.FirstTokenRevoked(firstToken(i)) != reached(revoked, index) {
+		if s.Policy().FirstTokenRevoked(firstToken(i)) != reached(revoked, index) {
 			g.w.fail("policy: first token %d was revoked by entry %d, but %s disagrees after entry %d", i, revoked, name, index)
 		}
 	}
-	if g.quotasSet <= index && s.Quotas() != g.quotas {
-		g.w.fail("policy: %s has the quotas %+v, want %+v", name, s.Quotas(), g.quotas)
+	if g.quotasSet <= index && s.Policy().Quotas() != g.quotas {
+		g.w.fail("policy: %s has the quotas %+v, want %+v", name, s.Policy().Quotas(), g.quotas)
 	}
 }
 
@@ -172,7 +174,7 @@ func (g *mailOracle) overMailQuota(size int) bool {
 		return false
 	}
 	for i := range g.mailboxes {
-		for _, l := range slices.Concat(g.mailboxes[i].inState(registry.MessagePending), g.mailboxes[i].inState(registry.MessageDead)) {
+		for _, l := range slices.Concat(g.mailboxes[i].inState(mail.MessagePending), g.mailboxes[i].inState(mail.MessageDead)) {
 			used += len(l.text) + messageOverhead
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // ns is the namespace of all leases and mailboxes.
@@ -92,7 +93,7 @@ func (g *oracle) reset(w *World) {
 		w: w, log: g.log[:0], digests: g.digests[:0], revisions: g.revisions[:0],
 		leases: g.leases[:0], byEpoch: make(map[uint64]int32), keys: keys, served: g.served[:0], events: g.events,
 		policy: policyOracle{w: w}, owners: ownerOracle{w: w, lastSeen: map[string]int64{}},
-		deliveries: deliveryOracle{w: w, sent: make(map[registry.MessageID]*delivery)},
+		deliveries: deliveryOracle{w: w, sent: make(map[mail.MessageID]*delivery)},
 	}
 	g.events.reset()
 }

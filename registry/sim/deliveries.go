@@ -6,10 +6,11 @@ import (
 	"strconv"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // deliveryLimits have capacity for every copy, and make the registry forget empty mailboxes.
-var deliveryLimits = registry.MailLimits{Idle: 1}
+var deliveryLimits = mail.Limits{Idle: 1}
 
 // sendDelivery sends a message to an owner or a room, and sometimes the last one again. Now and then
 // it deletes mail instead.
@@ -21,7 +22,7 @@ func (a *app) sendDelivery() {
 	}
 	if a.lastSent == nil || r.p(0.9) {
 		a.keys++
-		c := &registry.Deliver{NS: ns, TTL: uint64(1000 + r.n(30_000)), Body: registry.Body{Data: []byte(strconv.Itoa(a.keys))}}
+		c := &registry.Deliver{NS: ns, TTL: uint64(1000 + r.n(30_000)), Body: mail.Body{Data: []byte(strconv.Itoa(a.keys))}}
 		binary.BigEndian.PutUint32(c.Message[:], uint32(a.keys))
 		if r.p(0.7) {
 			c.Owner = owners[r.n(len(owners))]
@@ -46,7 +47,7 @@ func (a *app) readDeliveries(n *node) {
 		a.w.oracle.deliveries.checkMailbox(n, id)
 	}
 	if list := n.pendingMessages(id); len(list) > 0 {
-		one := []registry.MessageID{list[r.n(len(list))].ID}
+		one := []mail.MessageID{list[r.n(len(list))].ID}
 		if r.p(0.8) {
 			a.submit(&registry.Ack{NS: ns, ID: id, Messages: one})
 		} else {
@@ -56,6 +57,6 @@ func (a *app) readDeliveries(n *node) {
 }
 
 // pendingMessages includes the messages that were nacked.
-func (n *node) pendingMessages(id string) []registry.Message {
-	return n.replica.Messages(ns, id, 0, 100, math.MaxInt64).Messages
+func (n *node) pendingMessages(id string) []mail.Message {
+	return n.replica.Mail().Messages(ns, id, 0, 100, math.MaxInt64).Messages
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/lock"
 )
 
 // In half of the seeds, the clients from firstContender on contend for lockNames.
@@ -39,7 +40,7 @@ func (c *client) contend(g *registry.Grant) registry.Command {
 // extends nothing, so it counts from the first attempt.
 func (c *client) extendTurn(code core.Code) {
 	if request, ok := c.command.(*registry.Contend); ok {
-		c.turn, c.plan = &turn{lock: registry.LockName(c.id), epoch: c.epoch, limit: request.Limit}, 0
+		c.turn, c.plan = &turn{lock: lock.Name(c.id), epoch: c.epoch, limit: request.Limit}, 0
 	}
 	if c.turn == nil {
 		return
@@ -66,7 +67,7 @@ func (c *client) pollTurn() {
 // wakeContenders ends the long polls at this node whose ids an entry has named.
 func (n *node) wakeContenders(changed []core.Identity) {
 	for _, who := range changed {
-		if registry.LockName(who.ID) == "" {
+		if lock.Name(who.ID) == "" {
 			continue // a lock, not a contender
 		}
 		if c := &n.w.clients[n.w.clientIndex(who.ID)]; c.turn != nil && c.endpoint == n.id {
@@ -132,7 +133,7 @@ func (g *oracle) followLocks(n *node) {
 	before := g.blocked
 	g.blocked, g.maybeBlocked = nil, 0
 	for _, name := range lockNames {
-		status := n.replica.Lock(ns, name, leases)
+		status := n.replica.Locks().Status(ns, name, leases)
 		g.checkQueue(&status)
 		for _, b := range status.Blocked {
 			g.blocked = append(g.blocked, b.Epoch)
@@ -151,10 +152,10 @@ func (g *oracle) followLocks(n *node) {
 
 // checkQueue checks that the holders of a lock are its live contenders with the lowest epochs,
 // and that the first waiter does not fit beside them.
-func (g *oracle) checkQueue(status *registry.LockStatus) {
+func (g *oracle) checkQueue(status *lock.Status) {
 	var want []*leaseModel
 	for _, holder := range g.holders {
-		if holder != 0 && g.leases[holder-1].limit > 0 && registry.LockName(g.leases[holder-1].id) == status.Name {
+		if holder != 0 && g.leases[holder-1].limit > 0 && lock.Name(g.leases[holder-1].id) == status.Name {
 			want = append(want, &g.leases[holder-1])
 		}
 	}

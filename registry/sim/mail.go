@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 const (
@@ -15,14 +16,14 @@ const (
 )
 
 // mailLimits are so low that a run reaches them.
-var mailLimits = registry.MailLimits{
+var mailLimits = mail.Limits{
 	Messages: 6, MaxAttempts: 3, Tombstones: 4, TombstoneMS: 12_000, Dead: 1, DeadMS: 10_000, Idle: 1,
 }
 
-// mail holds the mail clients of a run: for each of the first ids one that sends
+// mailClients holds the mail clients of a run: for each of the first ids one that sends
 // messages and one that reads them. It has a random generator of its own, so that mail
 // does not change the rest of a seed.
-type mail struct {
+type mailClients struct {
 	random  random
 	on      bool
 	clients [2 * mailboxCount]mailClient
@@ -60,7 +61,7 @@ func (w *World) startMail() {
 
 func (p *mailClient) id() string { return p.w.clients[p.box].name }
 
-func (p *mailClient) sender() string { return registry.SenderToken + p.id() }
+func (p *mailClient) sender() string { return mail.SenderToken + p.id() }
 
 func (p *mailClient) isReader() bool { return p.index >= mailboxCount }
 
@@ -196,7 +197,7 @@ func (p *mailClient) readMessages() {
 		p.switchNode()
 	}
 	now := n.replica.ClusterNow(n.monotonic())
-	page := n.replica.TimelyMessages(ns, p.id(), p.after, pageMax, now)
+	page := n.replica.Mail().TimelyMessages(ns, p.id(), p.after, pageMax, now)
 	w.mail.oracle.checkPage(n, p, &page, now)
 	p.after = page.Next
 	if len(page.Messages) == 0 {
@@ -213,7 +214,7 @@ func (p *mailClient) readMessages() {
 // handleEmptyPage sometimes queues a dead message again.
 func (p *mailClient) handleEmptyPage(n *node) {
 	r := &p.w.mail.random
-	if dead := n.replica.DeadLetters(ns, p.id(), 0, 1); len(dead) > 0 && r.p(0.3) {
+	if dead := n.replica.Mail().DeadLetters(ns, p.id(), 0, 1); len(dead) > 0 && r.p(0.3) {
 		p.sendCommand(&registry.Requeue{NS: ns, ID: p.id(), Message: dead[0].ID})
 		return
 	}
@@ -222,7 +223,7 @@ func (p *mailClient) handleEmptyPage(n *node) {
 
 // acknowledgeOrNack acknowledges the messages of a page, gives one back, or does
 // nothing for a while.
-func (p *mailClient) acknowledgeOrNack(list []registry.Message) {
+func (p *mailClient) acknowledgeOrNack(list []mail.Message) {
 	r := &p.w.mail.random
 	last := list[len(list)-1]
 	switch r.n(10) {
@@ -239,8 +240,8 @@ func (p *mailClient) acknowledgeOrNack(list []registry.Message) {
 	}
 }
 
-func messageIDs(list []registry.Message) []registry.MessageID {
-	ids := make([]registry.MessageID, len(list))
+func messageIDs(list []mail.Message) []mail.MessageID {
+	ids := make([]mail.MessageID, len(list))
 	for i := range list {
 		ids[i] = list[i].ID
 	}

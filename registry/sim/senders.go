@@ -7,19 +7,20 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // The senders of messages to owners and rooms. The limit is so low that a run reaches it.
 const (
-	limitedSender = registry.SenderOwner + "eve"
-	freeSender    = registry.SenderToken + "app"
-	ownerLimit    = 8 * (registry.ChargeOverhead + 3)
+	limitedSender = mail.SenderOwner + "eve"
+	freeSender    = mail.SenderToken + "app"
+	ownerLimit    = 8 * (mail.ChargeOverhead + 3)
 )
 
 // pickSender gives most messages a sender.
 func (a *app) pickSender(c *registry.Deliver) {
 	if c.Sender = [...]string{"", freeSender, limitedSender}[a.random.n(3)]; c.Sender == limitedSender {
-		c.TTL += 2 * registry.CopyGraceMS
+		c.TTL += 2 * mail.CopyGraceMS
 		a.submit(&registry.LimitOwnerMail{Bytes: ownerLimit})
 	}
 }
@@ -67,8 +68,8 @@ func (o *deliveryOracle) checkLimit(n *node) {
 }
 
 func chargeOf(n *node, sender string) uint64 {
-	found, _, _ := n.replica.ScanSenders(0, 0, nil)
-	if i := slices.IndexFunc(found, func(u registry.MailUsage) bool { return u.Name == sender }); i >= 0 {
+	found, _, _ := n.replica.Mail().ScanSenders(0, nil)
+	if i := slices.IndexFunc(found, func(u mail.Usage) bool { return u.Name == sender }); i >= 0 {
 		return found[i].Bytes
 	}
 	return 0
@@ -76,7 +77,7 @@ func chargeOf(n *node, sender string) uint64 {
 
 // unended returns the pending messages of a mailbox, and then its dead letters.
 func (b *mailbox) unended() []*mailMessage {
-	return slices.Concat(b.inState(registry.MessagePending), b.inState(registry.MessageDead))
+	return slices.Concat(b.inState(mail.MessagePending), b.inState(mail.MessageDead))
 }
 
 // applyDelete relies on each sender having one mailbox.
@@ -84,7 +85,7 @@ func (g *mailOracle) applyDelete(e *entry, c *registry.DeleteMail) mailAnswer {
 	if g.w.oracle.rules < core.SenderRules {
 		return g.refuse(core.RulesTooOld)
 	}
-	b := g.mailboxOf(cmp.Or(c.Mailbox, strings.TrimPrefix(c.Sender, registry.SenderToken)))
+	b := g.mailboxOf(cmp.Or(c.Mailbox, strings.TrimPrefix(c.Sender, mail.SenderToken)))
 	list := b.unended()
 	if c.Sender != "" {
 		list = slices.DeleteFunc(list, func(l *mailMessage) bool { return l.sender != c.Sender })
@@ -92,9 +93,9 @@ func (g *mailOracle) applyDelete(e *entry, c *registry.DeleteMail) mailAnswer {
 	}
 	for _, l := range list {
 		g.nextRevision(b)
-		g.endMessage(e, b, l, registry.MessageExpired)
+		g.endMessage(e, b, l, mail.MessageExpired)
 	}
-	return mailAnswer{core.OK, g.w.oracle.revision, registry.MailResult{Acked: len(list)}}
+	return mailAnswer{core.OK, g.w.oracle.revision, mail.Effect{Acked: len(list)}}
 }
 
 // checkCharges checks that each sender is charged for exactly its pending messages and dead letters.
@@ -103,7 +104,7 @@ func (g *mailOracle) checkCharges(n *node) {
 		sender, want := g.w.mail.clients[i].sender(), uint64(0)
 		for _, l := range g.mailboxes[i].unended() {
 			if l.sender == sender {
-				want += uint64(len(l.text)) + registry.ChargeOverhead
+				want += uint64(len(l.text)) + mail.ChargeOverhead
 			}
 		}
 		if got := chargeOf(n, sender); got != want {

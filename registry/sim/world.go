@@ -143,7 +143,7 @@ type World struct {
 	clients [leases]client
 	oracle  oracle
 
-	mail        mail
+	mail        mailClients
 	admin       admin
 	app         app
 	crowd       crowd

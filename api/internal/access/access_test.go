@@ -9,16 +9,18 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/api/internal/metrics"
 	"github.com/rollcall/rollcall/api/internal/ratelimit"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 func TestBindingsRestrictPermissions(t *testing.T) {
 	token := func(role string, namespaces, ids []string) *knownToken {
-		return &knownToken{Token: registry.Token{Role: role, Namespaces: namespaces, IDs: ids}}
+		return &knownToken{Token: policy.Token{Role: role, Namespaces: namespaces, IDs: ids}}
 	}
 	service, admin := token(wire.RoleService, []string{"a"}, []string{"web-*"}), token(wire.RoleAdmin, []string{"a"}, nil)
 	for _, c := range []struct {
@@ -45,7 +47,7 @@ func TestBindingsRestrictPermissions(t *testing.T) {
 func TestRevocationEndsTheUsesOfAToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node, credential := backendtest.New(0), wire.NewCredential(wire.Pin{})
-		node.Apply(&registry.CreateToken{Token: registry.Token{ID: credential.ID, Hash: credential.Hash(), Role: wire.RoleOperator}})
+		node.Apply(&registry.CreateToken{Token: policy.Token{ID: credential.ID, Hash: credential.Hash(), Role: wire.RoleOperator}})
 		m, err := metrics.New(prometheus.NewRegistry())
 		if err != nil {
 			t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/ticket"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 const (
@@ -28,9 +29,9 @@ const (
 // knownToken is a token whose key a client has shown. All connections with the token share
 // it, so that one look at the replica serves them all.
 type knownToken struct {
-	registry.Token // never changes; checked tells of a later revocation
-	checked        atomic.Pointer[tokenCheck]
-	oldPin         bool // the client's text of the token has one of Config.OldPins
+	policy.Token // never changes; checked tells of a later revocation
+	checked      atomic.Pointer[tokenCheck]
+	oldPin       bool // the client's text of the token has one of Config.OldPins
 
 	ticket atomic.Pointer[verifiedTicket] // nil unless it stands for a ticket; see ticket.go
 }
@@ -53,7 +54,7 @@ type tokenKey struct {
 }
 
 // share returns the one knownToken for a stored token with or without an old pin.
-func (k *knownTokens) share(stored *registry.Token, oldPin bool) *knownToken {
+func (k *knownTokens) share(stored *policy.Token, oldPin bool) *knownToken {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	key := tokenKey{stored.Hash, oldPin}
@@ -72,14 +73,14 @@ func equalHashes(a, b [32]byte) bool { return subtle.ConstantTimeCompare(a[:], b
 
 // readToken looks a token up in the replica. reason says whether it is unknown or revoked.
 // stored is empty if no token has the id.
-func (g *Guard) readToken(id string, hash [32]byte) (stored registry.Token, reason string) {
+func (g *Guard) readToken(id string, hash [32]byte) (stored policy.Token, reason string) {
 	var matches, revoked bool
 	g.node.View(func(r *registry.Replica, _ time.Duration) {
 		if id == wire.FirstTokenID {
-			stored = registry.Token{ID: id, Role: wire.RoleAdmin, Hash: hash}
+			stored = policy.Token{ID: id, Role: wire.RoleAdmin, Hash: hash}
 			matches = slices.ContainsFunc(g.FirstTokens, func(first [32]byte) bool { return equalHashes(first, hash) })
-			revoked = matches && r.FirstTokenRevoked(hash)
-		} else if t, found := r.Token(id); found {
+			revoked = matches && r.Policy().FirstTokenRevoked(hash)
+		} else if t, found := r.Policy().Token(id); found {
 			stored, matches, revoked = t, equalHashes(t.Hash, hash), t.RevokedAt != 0
 		}
 	})

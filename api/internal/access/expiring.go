@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 const (
@@ -29,10 +30,10 @@ func (g *Guard) ExpiringTokens(who Caller, now time.Time) []wire.ExpiringToken {
 
 	used := g.LastUses()
 
-	var stored []registry.Token
+	var stored []policy.Token
 	g.node.View(func(r *registry.Replica, _ time.Duration) {
 		for id := range used {
-			if t, found := r.Token(id); found && t.ExpiresAt != 0 && t.ExpiresAt < now.Add(expiringWithin).UnixMilli() {
+			if t, found := r.Policy().Token(id); found && t.ExpiresAt != 0 && t.ExpiresAt < now.Add(expiringWithin).UnixMilli() {
 				stored = append(stored, t)
 			}
 		}
@@ -57,7 +58,7 @@ func (g *Guard) LastUses() map[string]wire.Time {
 	return used
 }
 
-func listExpiring(who Caller, stored []registry.Token, used map[string]wire.Time, now time.Time) (list []wire.ExpiringToken) {
+func listExpiring(who Caller, stored []policy.Token, used map[string]wire.Time, now time.Time) (list []wire.ExpiringToken) {
 	for _, t := range stored {
 		at := used[t.ID]
 		finished := int64(at) < t.ExpiresAt && t.ExpiresAt <= now.UnixMilli() // it has expired, and nobody has sent it since
@@ -72,7 +73,7 @@ func listExpiring(who Caller, stored []registry.Token, used map[string]wire.Time
 	return list[:min(len(list), maxExpiring)]
 }
 
-func (c Caller) coversNamespacesOf(t *registry.Token) bool {
+func (c Caller) coversNamespacesOf(t *policy.Token) bool {
 	if c.Token == nil || len(c.Token.Namespaces) == 0 {
 		return true
 	}

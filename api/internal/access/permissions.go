@@ -11,6 +11,8 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // The permissions that roles grant.
@@ -59,8 +61,8 @@ const (
 )
 
 var (
-	everyRole     = append(wire.Roles(), registry.BackupRole)
-	readerRoles   = []string{wire.RoleReader, wire.RoleService, wire.RoleGateway, wire.RoleOperator, wire.RoleAdmin, registry.BackupRole}
+	everyRole     = append(wire.Roles(), policy.BackupRole)
+	readerRoles   = []string{wire.RoleReader, wire.RoleService, wire.RoleGateway, wire.RoleOperator, wire.RoleAdmin, policy.BackupRole}
 	holderRoles   = []string{wire.RoleService, wire.RoleDevice, wire.RoleGateway, wire.RoleAdmin}
 	operatorRoles = []string{wire.RoleOperator, wire.RoleAdmin}
 	adminRoles    = []string{wire.RoleAdmin}
@@ -98,7 +100,7 @@ var permissions = map[string]struct {
 	PermissionReadMetrics:   {scopeAllNamespaces, readerRoles},
 	PermissionReadCluster:   {scopeNone, operatorRoles}, // GetCluster leaves out other namespaces
 	PermissionReadUnsecured: {scopeAllNamespaces, operatorRoles},
-	PermissionBackup:        {scopeCluster, []string{registry.BackupRole, wire.RoleAdmin}},
+	PermissionBackup:        {scopeCluster, []string{policy.BackupRole, wire.RoleAdmin}},
 	PermissionRunCluster:    {scopeCluster, adminRoles},
 	PermissionManageTokens:  {scopeCluster, adminRoles},
 	PermissionManageKeys:    {scopeAllIDs, adminRoles}, // AuthorizeNamespace checks the namespace
@@ -305,11 +307,11 @@ func (c Caller) MayCountMail(ns, id string) bool {
 func (c Caller) Sender(from string) string {
 	switch t := c.ticket(); {
 	case t != nil:
-		return registry.SenderOwner + t.Owner
+		return mail.SenderOwner + t.Owner
 	case c.Token != nil:
-		return registry.SenderToken + c.Token.ID
+		return mail.SenderToken + c.Token.ID
 	case from != "":
-		return registry.SenderFrom + from
+		return mail.SenderFrom + from
 	}
 	return ""
 }

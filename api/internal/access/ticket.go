@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // A caller with a ticket has a knownToken of its own, which is bound to the ticket's namespace and
@@ -46,12 +47,12 @@ type knownKeys struct {
 	byID map[string]*knownKey
 }
 
-func (k *knownKeys) share(stored *registry.TicketKey) *knownKey {
+func (k *knownKeys) share(stored *policy.TicketKey) *knownKey {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	key := k.byID[stored.ID]
 	if key == nil || key.ns != stored.NS {
-		if k.byID == nil || len(k.byID) >= registry.MaxTicketKeys {
+		if k.byID == nil || len(k.byID) >= policy.MaxTicketKeys {
 			k.byID = make(map[string]*knownKey)
 		}
 		key = &knownKey{ns: stored.NS, id: stored.ID}
@@ -65,7 +66,7 @@ func (k *knownKeys) share(stored *registry.TicketKey) *knownKey {
 func (g *Guard) recheckKey(key *knownKey) *tokenCheck {
 	check := &tokenCheck{at: time.Now()}
 	g.node.View(func(r *registry.Replica, _ time.Duration) {
-		if stored, found := r.TicketKey(key.ns, key.id); !found || stored.RevokedAt != 0 {
+		if stored, found := r.Policy().TicketKey(key.ns, key.id); !found || stored.RevokedAt != 0 {
 			check.reason = wire.ReasonRevokedTicket
 		}
 	})
@@ -140,7 +141,7 @@ func (g *Guard) AuthenticateTicket(ctx context.Context, who Caller, text string)
 	if err != nil {
 		return who, err
 	}
-	who.Token = &knownToken{Token: registry.Token{
+	who.Token = &knownToken{Token: policy.Token{
 		ID: "ticket:" + t.NS + "/" + t.Owner, Namespaces: []string{t.NS}, IDs: []string{wire.TicketPrefix(t.Owner) + "*"},
 	}}
 	who.Token.ticket.Store(t)
@@ -218,8 +219,8 @@ func (g *Guard) countInvalid(ctx context.Context, who Caller, text string) bool 
 	return ok
 }
 
-func (g *Guard) readKeys(ns string) (keys []registry.TicketKey) {
-	g.node.View(func(r *registry.Replica, _ time.Duration) { keys = r.TicketKeys(ns) })
+func (g *Guard) readKeys(ns string) (keys []policy.TicketKey) {
+	g.node.View(func(r *registry.Replica, _ time.Duration) { keys = r.Policy().TicketKeys(ns) })
 	return keys
 }
 
@@ -227,7 +228,7 @@ func (g *Guard) readKeys(ns string) (keys []registry.TicketKey) {
 const revokedKeysTried = 2
 
 // tryKeys returns the ticket if one of the keys verifies it, or else nil. It tries the newest first.
-func (g *Guard) tryKeys(u *ticket.Unverified, keys []registry.TicketKey) *verifiedTicket {
+func (g *Guard) tryKeys(u *ticket.Unverified, keys []policy.TicketKey) *verifiedTicket {
 	revoked := 0
 	for _, stored := range slices.Backward(keys) {
 		if stored.RevokedAt != 0 {
@@ -245,9 +246,9 @@ func (g *Guard) tryKeys(u *ticket.Unverified, keys []registry.TicketKey) *verifi
 }
 
 // unknownKey returns the problem of a ticket that none of its namespace's keys verifies.
-func unknownKey(u *ticket.Unverified, keys []registry.TicketKey) *wire.Problem {
+func unknownKey(u *ticket.Unverified, keys []policy.TicketKey) *wire.Problem {
 	advice := "register the signer's public key with rollcall ticket-key add --ns " + u.NS()
-	if !slices.ContainsFunc(keys, func(k registry.TicketKey) bool { return k.RevokedAt == 0 && k.Algorithm == u.Algorithm() }) {
+	if !slices.ContainsFunc(keys, func(k policy.TicketKey) bool { return k.RevokedAt == 0 && k.Algorithm == u.Algorithm() }) {
 		return ticket.Invalid("has the algorithm %s, and namespace %q has no key for it: check the claim aud, or %s", u.Algorithm(), u.NS(), advice)
 	}
 	return ticket.Invalid("has a signature that no key of namespace %q verifies: %s; an ES256 signature is r and s in 64 bytes, not DER", u.NS(), advice)

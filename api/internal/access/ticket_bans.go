@@ -8,20 +8,21 @@ import (
 	"github.com/rollcall/rollcall/api/internal/ticket"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // ownerBans is a ticket's copy of the bans of its owner. Claims are also checked inside views of the
 // replica, which must not nest.
 type ownerBans struct {
 	version uint64
-	list    []registry.Ban
+	list    []policy.Ban
 }
 
 // loadBans brings a ticket's copy up to date, and reports whether it has any ban.
 func (g *Guard) loadBans(t *verifiedTicket) bool {
 	g.node.View(func(r *registry.Replica, _ time.Duration) {
-		if known := t.bans.Load(); known == nil || known.version != r.BansVersion() {
-			t.bans.Store(&ownerBans{r.BansVersion(), r.BansOf(t.NS, t.Owner)})
+		if known := t.bans.Load(); known == nil || known.version != r.Policy().BansVersion() {
+			t.bans.Store(&ownerBans{r.Policy().BansVersion(), r.Policy().BansOf(t.NS, t.Owner)})
 		}
 	})
 	return len(t.bans.Load().list) > 0
@@ -36,7 +37,7 @@ func (g *Guard) withBans(uses []*tokenUse) (found []*tokenUse) {
 	for some := range slices.Chunk(uses, 1000) {
 		g.node.View(func(r *registry.Replica, _ time.Duration) {
 			for _, use := range some {
-				if t := use.who.ticket(); len(r.BansOf(t.NS, t.Owner)) > 0 {
+				if t := use.who.ticket(); len(r.Policy().BansOf(t.NS, t.Owner)) > 0 {
 					found = append(found, use)
 				}
 			}
@@ -46,9 +47,9 @@ func (g *Guard) withBans(uses []*tokenUse) (found []*tokenUse) {
 }
 
 // banFrom returns the ban that keeps the ticket out of a room or, for "", out of its namespace.
-func (t *verifiedTicket) banFrom(room string) *registry.Ban {
+func (t *verifiedTicket) banFrom(room string) *policy.Ban {
 	list := t.bans.Load().list
-	i := slices.IndexFunc(list, func(b registry.Ban) bool {
+	i := slices.IndexFunc(list, func(b policy.Ban) bool {
 		return (b.Room == "" || b.Room == room) && (t.Issued.UnixMilli() <= b.IssuedBefore || time.Now().UnixMilli() < b.Until)
 	})
 	if i < 0 {
@@ -72,7 +73,7 @@ func (g *Guard) AuthorizeRoom(who Caller, permission, room string) error {
 }
 
 // banned returns the problem of a ticket that a ban refuses.
-func banned(t *ticket.Claims, b *registry.Ban) *wire.Problem {
+func banned(t *ticket.Claims, b *policy.Ban) *wire.Problem {
 	p, place := wire.NewProblem(wire.CodeForbidden, ""), "the room "+problem.Quote(b.Room)
 	if b.Room == "" {
 		p, place = wire.NewProblem(wire.CodeUnauthenticated, ""), "the namespace "+b.NS
@@ -90,7 +91,7 @@ func banned(t *ticket.Claims, b *registry.Ban) *wire.Problem {
 }
 
 // ShowBan returns a ban for clients. It has Until only while that refuses tickets.
-func ShowBan(b *registry.Ban) wire.Ban {
+func ShowBan(b *policy.Ban) wire.Ban {
 	shown := wire.Ban{Owner: b.Owner, Room: b.Room, IssuedBefore: wire.Time(b.IssuedBefore), Reason: b.Reason}
 	if time.Now().UnixMilli() < b.Until {
 		shown.Until = wire.Time(b.Until)

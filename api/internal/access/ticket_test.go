@@ -21,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/ratelimit"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // newTicketGuard returns a guard, and a valid ticket that follows so many UUIDs.
@@ -28,7 +29,7 @@ func newTicketGuard(t testing.TB, follows int) (*Guard, string) {
 	public, private, _ := ed25519.GenerateKey(nil)
 	der, _ := x509.MarshalPKIXPublicKey(public)
 	node := backendtest.New(0)
-	node.Apply(&registry.AddTicketKey{Key: registry.TicketKey{ID: "k", NS: "chat", Algorithm: "EdDSA", Public: string(der)}})
+	node.Apply(&registry.AddTicketKey{Key: policy.TicketKey{ID: "k", NS: "chat", Algorithm: "EdDSA", Public: string(der)}})
 	m, err := metrics.New(prometheus.NewRegistry())
 	if err != nil {
 		t.Fatal(err)

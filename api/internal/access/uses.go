@@ -86,7 +86,7 @@ func (u *tokenUses) remove(use *tokenUse) bool {
 // sweepTokens ends the uses of tokens that are no longer valid.
 func (g *Guard) sweepTokens() {
 	var bans uint64
-	g.node.View(func(r *registry.Replica, _ time.Duration) { bans = r.BansVersion() })
+	g.node.View(func(r *registry.Replica, _ time.Duration) { bans = r.Policy().BansVersion() })
 	u := &g.tokenUses
 	u.mu.Lock()
 	groups, unchecked := slices.Collect(maps.Keys(u.byGroup)), u.fresh

@@ -23,7 +23,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/trace"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // Request is an HTTP request that a handler answers, with the memory that it needs.
@@ -40,9 +40,9 @@ type Request struct {
 	Refused bool // the caller was not admitted, so the answer says nothing of the replica
 
 	NS      string
-	ID      string             // {id} in the path, unescaped and checked
-	Message registry.MessageID // {msg} in the path
-	Signal  string             // {signal} in the path, as it was sent
+	ID      string         // {id} in the path, unescaped and checked
+	Message mail.MessageID // {msg} in the path
+	Signal  string         // {signal} in the path, as it was sent
 	Query   params.Query
 
 	Body   []byte      // valid until the answer is sent

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/lock"
 )
 
 // This file finds the checks that fail or warn now, whatever has become of their incidents.
@@ -104,7 +105,7 @@ func (n *namespace) checkedThing(l *lease.Lease) (key, bool) {
 	case incident.Serves(l.ID, rules):
 		return key{thing.Service, rules.Service}, rules.Addressed || n.hasMinimum(rules.Service)
 	case kind == thing.Lock:
-		return key{kind, registry.LockName(l.ID)}, true
+		return key{kind, lock.Name(l.ID)}, true
 	case kind == thing.Instance:
 		return key{kind, l.ID}, true
 	}

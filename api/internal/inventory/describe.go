@@ -204,7 +204,7 @@ func (n *namespace) mailboxesOf(k key, who Caller) (list []wire.ThingMailbox) {
 
 	n.view(func(r *registry.Replica, mono time.Duration) {
 		for _, id := range ids {
-			if box := r.Mailbox(n.name, id, r.ClusterNow(mono)); box.Pending+box.Dead > 0 && who.MayCountMail(n.name, id) {
+			if box := r.Mail().Mailbox(n.name, id, r.ClusterNow(mono)); box.Pending+box.Dead > 0 && who.MayCountMail(n.name, id) {
 				list = append(list, wire.ThingMailbox{ID: id, Pending: box.Pending, Dead: box.Dead})
 			}
 		}

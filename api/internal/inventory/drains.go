@@ -10,13 +10,14 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 // whyDraining returns the reason of a lease that drains.
 func whyDraining(r *registry.Replica, l *lease.Lease) string {
 	var kept wire.Drain
-	if r.KeepsDrain(l.NS, l.ID) {
-		_ = json.Unmarshal([]byte(r.IncidentValue(registry.IncidentKey{Table: registry.DrainTable, NS: l.NS, Name: l.ID})), &kept) // it only adds details
+	if r.Tables().KeepsDrain(l.NS, l.ID) {
+		_ = json.Unmarshal([]byte(r.Tables().Get(tables.Key{Table: tables.Drains, NS: l.NS, Name: l.ID})), &kept) // it only adds details
 		return withNote(cmp.Or(words.Line(kept.Author, maxReason), "an operator")+" keeps it out of traffic", kept.Reason)
 	}
 

@@ -14,8 +14,8 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/lib/failing"
-	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 const (
@@ -78,7 +78,7 @@ func (w *world) store(ns string, firstID, count int, from, every int64) {
 			ID: uint64(id), NS: ns, Subject: wire.Subject{Kind: wire.SubjectService, Name: "web"}, Service: "web", Since: since, EndedAt: end,
 			Outcome: wire.OutcomeRecovered, Ended: incident.Step(id), Outage: incident.Outage{Since: since, EndedAt: end, Outcome: wire.OutcomeRecovered},
 		})
-		c.Records = append(c.Records, registry.IncidentRecord{Key: registry.IncidentKey{Table: tableid.History, Name: strconv.Itoa(id)}, Value: string(value)})
+		c.Records = append(c.Records, tables.Record{Key: tables.Key{Table: tables.History, Name: strconv.Itoa(id)}, Value: string(value)})
 	}
 	w.apply(c)
 }
@@ -159,7 +159,7 @@ func TestAnUpgradedClusterShowsItsStoredOutages(t *testing.T) {
 	w := newWorld(t)
 	w.Wall += 70 * day
 	w.store(w.ns, 100, 3, dawn+10*day, 20*day)
-	w.apply(&registry.WriteIncidents{Records: []registry.IncidentRecord{{Key: registry.IncidentKey{Table: tableid.Coverage, Name: "coverage"}}}})
+	w.apply(&registry.WriteIncidents{Records: []tables.Record{{Key: tables.Key{Table: tables.Coverage, Name: "coverage"}}}})
 	w.wantHistory("service web", day, "10-20 30-40 50-60 ? -10 20-30 40-50 60-70")
 
 	w.elect(0)

@@ -71,7 +71,7 @@ func (q *Query) wants(t *wire.Thing) bool {
 }
 
 func (q *Query) wantsOwner(r *registry.Replica, ns, name string) bool {
-	return !q.Waiting || r.Waiting(ns, name) > 0
+	return !q.Waiting || r.Mail().Waiting(ns, name) > 0
 }
 
 // Covered returns the namespaces that a caller may read, in order.

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/lock"
 )
 
 // lockState returns the state of a lock that is in use.
@@ -23,9 +24,9 @@ func lockState(holders int) string {
 }
 
 // visitLocks visits the next locks after a key, and returns the key after which more may follow, or "".
-func visitLocks(r *registry.Replica, ns, after string, visit func(*registry.LockSummary)) (next string) {
+func visitLocks(r *registry.Replica, ns, after string, visit func(*lock.Summary)) (next string) {
 	left := stepSize
-	r.Locks(ns, after, func(l registry.LockSummary) bool {
+	r.Locks().List(ns, after, func(l lock.Summary) bool {
 		visit(&l)
 		if left -= 1 + len(l.Holders)/cheapPerThing; left <= 0 {
 			next = l.Name
@@ -36,7 +37,7 @@ func visitLocks(r *registry.Replica, ns, after string, visit func(*registry.Lock
 }
 
 func lockKeys(r *registry.Replica, ns, after string, _ *Query) (keys []string, next string) {
-	next = visitLocks(r, ns, after, func(l *registry.LockSummary) { keys = append(keys, l.Name) })
+	next = visitLocks(r, ns, after, func(l *lock.Summary) { keys = append(keys, l.Name) })
 	return keys, next
 }
 
@@ -47,11 +48,11 @@ func LockName(r *registry.Replica, ns, key string) string {
 	}
 
 	var first string
-	switch usage := r.LockUsage(core.Identity{NS: ns, ID: key}, 1); {
+	switch usage := r.Locks().Usage(core.Identity{NS: ns, ID: key}, 1); {
 	case usage.Holders > 0:
 		first = usage.FirstHolders[0]
 	case usage.Blocked > 0:
-		first = r.Lock(ns, key, 0).Blocked[0].ID
+		first = r.Locks().Status(ns, key, 0).Blocked[0].ID
 	}
 
 	spec, _ := r.LatestSpec(ns, first)
@@ -60,23 +61,23 @@ func LockName(r *registry.Replica, ns, key string) string {
 
 // LockNameIn is LockName for the lock of one contender.
 func LockNameIn(id string, spec *lease.Spec) string {
-	if name := spec.MetaValue(lockname.MetaKey); name != registry.LockName(id) && incident.LockNameOf(id, name) == name {
+	if name := spec.MetaValue(lockname.MetaKey); name != lock.Name(id) && incident.LockNameOf(id, name) == name {
 		return name
 	}
 	return ""
 }
 
 func findLock(r *registry.Replica, ns, key string) (wire.Thing, bool) {
-	usage := r.LockUsage(core.Identity{NS: ns, ID: key}, 1)
+	usage := r.Locks().Usage(core.Identity{NS: ns, ID: key}, 1)
 	t := wire.Thing{NS: ns, ThingRef: wire.ThingRef{Kind: thing.Lock, State: lockState(usage.Holders)}, ID: key, Count: usage.Holders, Waiting: usage.Waiters}
 
 	var first string
 	switch {
 	case usage.Holders > 0:
-		first, t.Since = usage.FirstHolders[0], wire.Time(r.LockHeldSince(ns, key))
+		first, t.Since = usage.FirstHolders[0], wire.Time(r.Locks().HeldSince(ns, key))
 		t.Reason = "held by " + cmp.Or(lockname.Host(first), first)
 	case usage.Blocked > 0:
-		first, t.Reason = r.Lock(ns, key, 0).Blocked[0].ID, "its last holder was ended by somebody else, and may still be working"
+		first, t.Reason = r.Locks().Status(ns, key, 0).Blocked[0].ID, "its last holder was ended by somebody else, and may still be working"
 	default:
 		return wire.Thing{}, false
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lock"
 )
 
 // restingStates has the state of a thing of which no lease is known.
@@ -58,7 +59,7 @@ func (n *namespace) holderOf(id string) (k key, known bool) {
 			k, known = key{kind, catalog.MachineName(id)}, true
 		case !found:
 		case kind == thing.Lock:
-			k, known = key{kind, registry.LockName(id)}, true
+			k, known = key{kind, lock.Name(id)}, true
 		case spec.Owner != "":
 			owner, _ := ofOwner(r, n.name, spec.Owner)
 			k, known = key{owner.Kind, spec.Owner}, true

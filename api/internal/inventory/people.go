@@ -104,14 +104,14 @@ func (s *Snapshot) countMail(things []wire.Thing, who Caller) {
 			}
 
 			if t.MailHidden = !who.CountsAllMail(); !t.MailHidden {
-				t.Waiting = r.Waiting(t.NS, t.Name)
+				t.Waiting = r.Mail().Waiting(t.NS, t.Name)
 			}
 			if t.Kind != thing.Device || !who.MayCountMail(t.NS, t.Name) {
 				continue
 			}
 
 			// While a device is online, its own mailbox has a copy of each message to its owner.
-			if own := r.Mailbox(t.NS, t.Name, r.ClusterNow(mono)).Pending; r.Leases().EpochOf(t.NS, t.Name) != 0 {
+			if own := r.Mail().Mailbox(t.NS, t.Name, r.ClusterNow(mono)).Pending; r.Leases().EpochOf(t.NS, t.Name) != 0 {
 				t.Waiting = max(t.Waiting, own)
 			} else {
 				t.Waiting += own

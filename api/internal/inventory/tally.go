@@ -6,6 +6,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lock"
 )
 
 // tally counts things by kind and state.
@@ -86,7 +87,7 @@ func (n *namespace) countUnlisted() {
 		return next
 	})
 	n.inSteps(func(r *registry.Replica, after string) string {
-		return visitLocks(r, n.name, after, func(l *registry.LockSummary) { n.counts.addCalm(thing.Lock, lockState(len(l.Holders)), 1) })
+		return visitLocks(r, n.name, after, func(l *lock.Summary) { n.counts.addCalm(thing.Lock, lockState(len(l.Holders)), 1) })
 	})
 }
 

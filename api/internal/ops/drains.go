@@ -24,7 +24,7 @@ func (s *Service) admitDrain(ctx context.Context, p *registry.Patch) error {
 	)
 	read := func(r *registry.Replica, _ time.Duration) {
 		l, _ = r.Leases().Get(p.NS, p.ID)
-		kept, unknown = r.KeepsDrain(p.NS, p.ID), p.Epoch > r.Revision()
+		kept, unknown = r.Tables().KeepsDrain(p.NS, p.ID), p.Epoch > r.Revision()
 	}
 
 	// Another node may just have granted the lease, kept its drain, or committed a check. The drain of a

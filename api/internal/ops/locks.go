@@ -9,14 +9,15 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/lock"
 )
 
 // contend returns the command that makes a grant contend for a lock. The id names its lock, so
 // a token that is bound to ids is also bound to their locks.
-func contend(grant *registry.Grant, lock params.LockRequest) (registry.Command, error) {
-	if registry.LockName(grant.ID) != lock.Name {
+func contend(grant *registry.Grant, l params.LockRequest) (registry.Command, error) {
+	if lock.Name(grant.ID) != l.Name {
 		return nil, problem.Invalid("lock", "lock: the id of a contender is the name of the lock, a colon, and a suffix without a colon, such as %s",
-			problem.Quote(lock.Name+":host-1"))
+			problem.Quote(l.Name+":host-1"))
 	}
 	if grant.Spec.Service != "" {
 		return nil, problem.Invalid("service", "service: a lock contender cannot have one, because discovery would list the waiters: register a second lease while you hold the lock")
@@ -28,7 +29,7 @@ func contend(grant *registry.Grant, lock params.LockRequest) (registry.Command, 
 		return nil, problem.Invalid("leave_on_close_ms", "leave_on_close_ms: a holder may still be working after its session has closed: release the lock instead")
 	}
 	grant.IfAbsent = true
-	return &registry.Contend{Grant: *grant, Limit: lock.Limit, Try: lock.Try}, nil
+	return &registry.Contend{Grant: *grant, Limit: l.Limit, Try: l.Try}, nil
 }
 
 // LockState returns the state that a result of registry.State.Turn stands for, or its refusal.

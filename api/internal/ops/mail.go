@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -108,19 +109,19 @@ func (s *Service) refusedDelivery(c *registry.Deliver, result *registry.Result) 
 	}
 
 	var limit uint64
-	s.Node.View(func(r *registry.Replica, _ time.Duration) { limit = r.OwnerMailLimit() })
+	s.Node.View(func(r *registry.Replica, _ time.Duration) { limit = r.Policy().OwnerMailLimit() })
 	return cmp.Or(s.overMailQuota(c.NS, result), problem.OfDelivery(result, c, limit))
 }
 
 // overMailBytes returns the problem for a send that the cluster's mail-bytes has refused, or nil. A full
 // mailbox has the same code.
-func (s *Service) overMailBytes(body *registry.Body, result *registry.Result) error {
+func (s *Service) overMailBytes(body *mail.Body, result *registry.Result) error {
 	if result.Code != core.MailboxFull {
 		return nil
 	}
 
-	var totals registry.MailTotals
-	s.Node.View(func(r *registry.Replica, _ time.Duration) { totals = r.MailTotals() })
+	var totals mail.Totals
+	s.Node.View(func(r *registry.Replica, _ time.Duration) { totals = r.Mail().Totals() })
 	return problem.OverMailBytes(totals, len(body.Data))
 }
 
@@ -192,19 +193,19 @@ const ShortestWait = 5 * time.Millisecond
 // A replica that lags, or whose process was paused, underestimates the cluster time. The wall clock says by how
 // much, but counts only up to the replica's staleness, because it may be wrong. Cluster time may also have stood
 // still for lack of a leader. So such a replica reports no gap for an overdue message, and ends the page before it.
-func PendingMessages(r *registry.Replica, mono time.Duration, status backend.Status, box core.Identity, after uint64, limit int) registry.MessagePage {
+func PendingMessages(r *registry.Replica, mono time.Duration, status backend.Status, box core.Identity, after uint64, limit int) mail.Page {
 	now, lag := r.ClusterNow(mono), time.Now().UnixMilli()-r.WallNow(mono)
 	if status.StalenessKnown {
 		if status.Staleness <= usualStaleness {
-			return r.TimelyMessages(box.NS, box.ID, after, limit, now)
+			return r.Mail().TimelyMessages(box.NS, box.ID, after, limit, now)
 		}
 		lag = min(lag, (status.Staleness - usualStaleness).Milliseconds())
 	}
 	now += uint64(max(0, lag))
-	page := r.TimelyMessages(box.NS, box.ID, after, limit, now)
-	for i, m := range r.Messages(box.NS, box.ID, after, limit+1, now).Messages {
+	page := r.Mail().TimelyMessages(box.NS, box.ID, after, limit, now)
+	for i, m := range r.Mail().Messages(box.NS, box.ID, after, limit+1, now).Messages {
 		if i == len(page.Messages) || page.Messages[i].ID != m.ID {
-			certain := r.Messages(box.NS, box.ID, after, i, now)
+			certain := r.Mail().Messages(box.NS, box.ID, after, i, now)
 			certain.DueMS = uint64(usualStaleness.Milliseconds())
 			return certain
 		}
@@ -217,7 +218,7 @@ const usualStaleness = 300 * time.Millisecond
 
 // ReadMessages fetches the bodies of messages that a view returned. It leaves out
 // messages that have ended since.
-func (s *Service) ReadMessages(box core.Identity, messages []registry.Message) ([]wire.Message, error) {
+func (s *Service) ReadMessages(box core.Identity, messages []mail.Message) ([]wire.Message, error) {
 	all := make([]wire.Message, 0, len(messages))
 	for i := range messages {
 		m, there, err := s.ReadMessage(box, &messages[i])
@@ -232,7 +233,7 @@ func (s *Service) ReadMessages(box core.Identity, messages []registry.Message) (
 }
 
 // ReadMessage returns a message with its body, or false when the message has ended.
-func (s *Service) ReadMessage(box core.Identity, m *registry.Message) (wire.Message, bool, error) {
+func (s *Service) ReadMessage(box core.Identity, m *mail.Message) (wire.Message, bool, error) {
 	record, found, err := s.Node.Record(record.KindBody, m.Key[:])
 	if err == nil && !found {
 		return wire.Message{}, false, s.checkMissing(box, m)
@@ -240,12 +241,12 @@ func (s *Service) ReadMessage(box core.Identity, m *registry.Message) (wire.Mess
 	if err != nil {
 		return wire.Message{}, false, fmt.Errorf("read the body of message %s: %w", render.UUID(m.ID), err)
 	}
-	body, err := registry.DecodeBody(record)
+	body, err := mail.DecodeBody(record)
 	if err != nil {
 		return wire.Message{}, false, fmt.Errorf("decode the body of message %s: %w", render.UUID(m.ID), err)
 	}
 	shown := render.Message(m, &body)
-	if m.Attempts > 0 || m.State == registry.MessageDead {
+	if m.Attempts > 0 || m.State == mail.MessageDead {
 		if shown.Reason, err = s.nackReason(m); err != nil {
 			return wire.Message{}, false, err
 		}
@@ -255,10 +256,10 @@ func (s *Service) ReadMessage(box core.Identity, m *registry.Message) (wire.Mess
 
 // checkMissing returns an error when a message without a body has not ended since it was
 // seen: then the body is lost.
-func (s *Service) checkMissing(box core.Identity, seen *registry.Message) (err error) {
+func (s *Service) checkMissing(box core.Identity, seen *mail.Message) (err error) {
 	s.Node.View(func(replica *registry.Replica, _ time.Duration) {
-		m, known := replica.Message(box.NS, box.ID, seen.ID)
-		if known && m.Offset == seen.Offset && (m.State == registry.MessagePending || m.State == registry.MessageDead) {
+		m, known := replica.Mail().Message(box.NS, box.ID, seen.ID)
+		if known && m.Offset == seen.Offset && (m.State == mail.MessagePending || m.State == mail.MessageDead) {
 			err = fmt.Errorf("message %s of %s/%s has no body", render.UUID(m.ID), box.NS, box.ID)
 		}
 	})
@@ -266,7 +267,7 @@ func (s *Service) checkMissing(box core.Identity, seen *registry.Message) (err e
 }
 
 // nackReason returns the reason of the last nack of a message, "" when it had none.
-func (s *Service) nackReason(m *registry.Message) (string, error) {
+func (s *Service) nackReason(m *mail.Message) (string, error) {
 	key := m.ReasonKey()
 	record, _, err := s.Node.Record(record.KindReason, key[:])
 	if err != nil {
@@ -275,7 +276,7 @@ func (s *Service) nackReason(m *registry.Message) (string, error) {
 	if len(record) == 0 {
 		return "", nil
 	}
-	text, err := registry.DecodeReason(record)
+	text, err := mail.DecodeReason(record)
 	if err != nil {
 		return "", fmt.Errorf("the reason of message %s: %w", render.UUID(m.ID), err)
 	}
@@ -287,8 +288,8 @@ func (s *Service) nackReason(m *registry.Message) (string, error) {
 //
 // Reads work without a quorum, so a failure is ignored: up_to keeps sparing the messages, and
 // their next delivery tries again.
-func (s *Service) RecordRedelivery(ctx context.Context, who access.Caller, box core.Identity, messages []registry.Message, queued func()) {
-	if !slices.ContainsFunc(messages, func(m registry.Message) bool { return m.Attempts > 0 }) {
+func (s *Service) RecordRedelivery(ctx context.Context, who access.Caller, box core.Identity, messages []mail.Message, queued func()) {
+	if !slices.ContainsFunc(messages, func(m mail.Message) bool { return m.Attempts > 0 }) {
 		return
 	}
 	var cmd *registry.Redeliver

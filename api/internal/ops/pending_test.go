@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // Without a leader, cluster time stands still, and the message may be delivered after all.
@@ -14,7 +15,7 @@ func TestStaleReplicaNeitherDeliversNorSkipsAnOverdueMessage(t *testing.T) {
 	r, box := registry.NewReplica("n1"), core.Identity{NS: "ns", ID: "door"}
 	entry := &registry.Entry{Wall: time.Now().Add(-time.Minute).UnixMilli()}
 	for i, ttl := range []uint64{3_600_000, 25_000, 3_600_000} {
-		entry.Commands = append(entry.Commands, &registry.Send{NS: box.NS, ID: box.ID, Message: registry.MessageID{byte(i + 1)}, TTL: ttl})
+		entry.Commands = append(entry.Commands, &registry.Send{NS: box.NS, ID: box.ID, Message: mail.MessageID{byte(i + 1)}, TTL: ttl})
 	}
 	r.Apply(registry.Position{Index: 1, Term: 1}, entry, 0)
 	for staleness, want := range map[time.Duration]int{0: 3, time.Second: 3, time.Minute: 1} {

@@ -128,7 +128,7 @@ func (s *Service) overNamespaceLimit(ns string, result *registry.Result) (err er
 	if result.Code == core.OverQuota {
 		s.Node.View(func(r *registry.Replica, _ time.Duration) {
 			if !r.AdmitsNamespace(ns) {
-				err = problem.TooManyNamespaces(ns, r.MaxNamespaces())
+				err = problem.TooManyNamespaces(ns, r.Policy().MaxNamespaces())
 			}
 		})
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/longlived"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // DefaultTenantShare is the percentage of a pool that one tenant may hold in a multi-tenant
@@ -48,8 +49,8 @@ func (s *Service) newShares() *tenancy.Ledger {
 // namespace quota is set, and tokens are bound to several namespaces that are not all those of t.
 func (s *Service) hasNeighbors(t tenancy.Tenant) (found bool) {
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
-		hasQuota := s.Limits.NamespaceWatches > 0 || r.Quotas() != registry.Quotas{}
-		found = hasQuota && r.BoundNamespaces() > max(1, t.Namespaces())
+		hasQuota := s.Limits.NamespaceWatches > 0 || r.Policy().Quotas() != policy.Quotas{}
+		found = hasQuota && r.Policy().BoundNamespaces() > max(1, t.Namespaces())
 	})
 	return found
 }

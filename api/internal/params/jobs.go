@@ -12,7 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/internal/lib/words"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 const (
@@ -130,13 +130,13 @@ func (f *Members) timing(x *wire.Expectation, limits backend.Limits) {
 }
 
 // NewPingKey takes the members of a wire.NewPingKey.
-func (f *Members) NewPingKey(ns string) registry.Token {
-	t := registry.Token{Role: registry.PingRole, Namespaces: []string{ns}, IDs: f.bindings("jobs", isIDPattern)}
+func (f *Members) NewPingKey(ns string) policy.Token {
+	t := policy.Token{Role: policy.PingRole, Namespaces: []string{ns}, IDs: f.bindings("jobs", isIDPattern)}
 	if t.Name, _ = f.Text(Name, isTokenName); len(t.IDs) == 0 {
 		f.Fail("jobs", "a key needs the jobs that it may ping, such as backup or nas-*; * allows all")
 	}
 	if f.flag("keep_output") {
-		t.Role = registry.PingOutputRole
+		t.Role = policy.PingOutputRole
 	}
 	service, _ := f.Text(Service, IsService)
 	if tags, _ := f.tags("tags"); service != "" || len(tags) > 0 {

@@ -10,16 +10,17 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // Message takes the members of a wire.NewMessage. Its body, of at most so many bytes,
 // is compact JSON or the bytes that were sent as Base64.
 func (f *Members) Message(most int) registry.Send {
-	c := registry.Send{TTL: registry.DefaultMessageTTL}
+	c := registry.Send{TTL: mail.DefaultTTL}
 	if text, ok := f.Text("id", IsUUID); ok {
 		c.Message, _ = ParseUUID(text)
 	} else {
-		c.Message = registry.MessageID(uuid.Must(uuid.NewV7())) // sorts by time; its random source never fails
+		c.Message = mail.MessageID(uuid.Must(uuid.NewV7())) // sorts by time; its random source never fails
 	}
 	c.Body.From, _ = f.Text("from", isFrom)
 	c.Body.Data, c.Body.Binary = f.content(most)
@@ -76,7 +77,7 @@ func (f *Members) content(most int) (data []byte, binary bool) {
 }
 
 // messageIDs takes the ids of messages, each once.
-func (f *Members) messageIDs(name string) ([]registry.MessageID, bool) {
+func (f *Members) messageIDs(name string) ([]mail.MessageID, bool) {
 	v, ok := f.TakeKind(name, codec.List)
 	if !ok {
 		return nil, false
@@ -85,7 +86,7 @@ func (f *Members) messageIDs(name string) ([]registry.MessageID, bool) {
 		f.Fail(name, "%d ids: want 1 to %d", len(v.List), wire.MaxMessageIDs)
 		return nil, false
 	}
-	ids := make([]registry.MessageID, len(v.List))
+	ids := make([]mail.MessageID, len(v.List))
 	for i, item := range v.List {
 		id, ok := ParseUUID(item.Text)
 		if item.Kind != codec.Text || !ok {
@@ -150,11 +151,11 @@ func (q *Query) MailToDelete(ns string) (c *registry.DeleteMail, field string) {
 func isSender(text string) string {
 	kind, name, _ := strings.Cut(text, ":")
 	switch kind + ":" {
-	case registry.SenderOwner:
+	case mail.SenderOwner:
 		return IsOwner(name)
-	case registry.SenderToken:
+	case mail.SenderToken:
 		return IsTokenID(name)
-	case registry.SenderFrom:
+	case mail.SenderFrom:
 		return isWords(name, 1, wire.MaxFrom)
 	}
 	return "want owner:NAME, token:ID or from:NAME, as rollcall mail usage lists them"

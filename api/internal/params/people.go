@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // Names of members and parameters.
@@ -85,7 +86,7 @@ func (f *Members) writtenKeys(name string, sign int64) (keys []registry.WrittenK
 }
 
 // Ban takes the members of a wire.Ban. now is in Unix milliseconds.
-func (f *Members) Ban(now int64) (b registry.Ban) {
+func (f *Members) Ban(now int64) (b policy.Ban) {
 	var named bool
 	b.Owner, named = f.Text(Owner, IsOwner)
 	f.Require(Owner, named)

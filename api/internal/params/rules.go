@@ -11,7 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // Rule checks a text and returns a complaint, or "".
@@ -145,12 +145,12 @@ func IsKey(text string) string {
 func IsAnything(string) string { return "" }
 
 // ParseUUID reads a message id: 36 characters, of any case.
-func ParseUUID(text string) (registry.MessageID, bool) {
+func ParseUUID(text string) (mail.MessageID, bool) {
 	if len(text) != 36 {
-		return registry.MessageID{}, false
+		return mail.MessageID{}, false
 	}
 	id, err := uuid.Parse(text)
-	return registry.MessageID(id), err == nil
+	return mail.MessageID(id), err == nil
 }
 
 // IsUUID is the rule of message ids.

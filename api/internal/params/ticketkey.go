@@ -2,12 +2,12 @@ package params
 
 import (
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // NewTicketKey takes the members of a wire.NewTicketKey. Its complaints quote no value, since that
 // may be a private key.
-func (f *Members) NewTicketKey() (k registry.TicketKey) {
+func (f *Members) NewTicketKey() (k policy.TicketKey) {
 	k.Name, _ = f.Text("name", isTokenName)
 	text, found := f.Text("public_key", IsAnything)
 	f.Require("public_key", found)

@@ -6,20 +6,20 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // NewToken takes the members of a wire.NewToken, and binds the token to what they name. ns is the
 // namespace of the request. Its complaints quote no value, since a token may have been pasted into
 // the wrong place.
-func (f *Members) NewToken(ns string, now time.Time) registry.Token {
+func (f *Members) NewToken(ns string, now time.Time) policy.Token {
 	role, ok := f.Text("role", isRole)
 	f.Require("role", ok)
 
-	t := registry.Token{Role: role}
+	t := policy.Token{Role: role}
 	t.Name, _ = f.Text("name", isTokenName)
 	if backup, _ := f.TakeKind("backup", codec.Bool); backup.Text == "true" {
-		t.Role = registry.BackupRole
+		t.Role = policy.BackupRole
 	}
 
 	t.Namespaces = f.tokenNamespaces(t.Role, ns)
@@ -30,7 +30,7 @@ func (f *Members) NewToken(ns string, now time.Time) registry.Token {
 	if len(t.SendTo) > 0 && role != wire.RoleDevice {
 		f.Fail("send_to", "only the role device is bound to recipients: use that role, or name no recipient")
 	}
-	if t.Role == registry.BackupRole && (role != wire.RoleReader || t.IsBound()) {
+	if t.Role == policy.BackupRole && (role != wire.RoleReader || t.IsBound()) {
 		f.Fail("backup", "a token for backups has the role reader and no bindings, because a backup has the whole cluster")
 	}
 
@@ -41,7 +41,7 @@ func (f *Members) NewToken(ns string, now time.Time) registry.Token {
 }
 
 // clusterRoles are the stored roles that serve the whole cluster, unless the token names namespaces.
-var clusterRoles = []string{wire.RoleOperator, wire.RoleAdmin, registry.BackupRole}
+var clusterRoles = []string{wire.RoleOperator, wire.RoleAdmin, policy.BackupRole}
 
 // tokenNamespaces returns Token.Namespaces for a stored role.
 func (f *Members) tokenNamespaces(role, current string) []string {
@@ -83,7 +83,7 @@ func (f *Members) tokenServices(role string) []string {
 	case role != wire.RoleService && role != wire.RoleDevice:
 		return named
 	case len(named) == 0:
-		return []string{registry.NoService}
+		return []string{policy.NoService}
 	case slices.Contains(named, wire.All):
 		return nil // spares each request the check of its service
 	}

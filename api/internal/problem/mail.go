@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/internal/advice"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // OfDelivery returns the refusal of a message to an owner or a service, or nil. ownerLimit is
@@ -20,17 +21,17 @@ func OfDelivery(result *registry.Result, c *registry.Deliver, ownerLimit uint64)
 		}
 		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf(
 			"too much mail is pending for owner %q in namespace %q (%d messages at most, --mailbox-messages, --mailbox-bytes), or in the cluster (--mail-bytes): "+
-				"retry when a device has acknowledged some. Dead letters count too: see rollcall mailbox dead", c.Owner, c.NS, registry.MaxWaiting))
+				"retry when a device has acknowledged some. Dead letters count too: see rollcall mailbox dead", c.Owner, c.NS, mail.MaxWaiting))
 	case core.SenderFull:
 		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf(
 			"the messages from %s have used their share, 1/%d, of the mail that may be pending for owner %q: retry when a device has acknowledged some",
-			Quote(c.Body.From), registry.SenderShare, c.Owner))
+			Quote(c.Body.From), mail.SenderShare, c.Owner))
 	case core.TooManyRecipients:
 		return Invalid("service", "service: %q has more than %d people or %d leases, so nobody got the message: split it, or send to each owner",
-			c.Service, registry.MaxRecipients, registry.MaxRecipientLeases)
+			c.Service, mail.MaxRecipients, mail.MaxRecipientLeases)
 	case core.OwnerMailFull:
 		return overOwnerMail(c, "has sent too much in the last %d s that is not acknowledged yet (--owner-mail-bytes, %d, counts every copy): retry after that time",
-			registry.CopyGraceMS/1000, ownerLimit)
+			mail.CopyGraceMS/1000, ownerLimit)
 	case core.OwnerWaitingFull:
 		return overOwnerMail(c, "has too much mail waiting for other owners (half of --owner-mail-bytes, %d): retry when some is acknowledged or has expired, "+
 			"or ask an operator to delete it with rollcall mail delete", ownerLimit)
@@ -47,7 +48,7 @@ func OverMailQuota(ns string) error {
 }
 
 // OverMailBytes returns the refusal of a body that does not fit into the cluster's mail-bytes, or nil if it fits.
-func OverMailBytes(totals registry.MailTotals, size int) error {
+func OverMailBytes(totals mail.Totals, size int) error {
 	const overhead = 512 // of a message and a new mailbox
 	if totals.Bytes+uint64(size)+overhead <= totals.LimitBytes {
 		return nil

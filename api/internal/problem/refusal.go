@@ -9,6 +9,8 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/lock"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // Refusal is the reason why the state machine refused a command or a heartbeat.
@@ -71,7 +73,7 @@ func (r *Refusal) Err() error {
 	case core.BadParent:
 		return Invalid("parent", "parent: want a lease that has another id, has no parent itself, and is not renewed by pings")
 	case core.OverOwnerLimit:
-		detail := fmt.Sprintf("the owner of %q has too many leases (owner-leases, for tickets) or %d devices: end some of them", r.ID, registry.MaxDevices)
+		detail := fmt.Sprintf("the owner of %q has too many leases (owner-leases, for tickets) or %d devices: end some of them", r.ID, mail.MaxDevices)
 		return WithSubcode(wire.SubcodeOwnerLeases, wire.NewProblem(wire.CodeQuotaExceeded, detail))
 	case core.TooMuchMeta:
 		return Invalid("merge_meta", "merge_meta: the lease would have more than %d pairs: remove some with null", lease.MaxMetaPairs)
@@ -122,7 +124,7 @@ func (r *Refusal) locked() error {
 	if r.holder != nil {
 		epoch, state = r.holder.Epoch, fmt.Sprintf("held by %q", r.holder.ID)
 	}
-	p := wire.NewProblem(wire.CodeIDTaken, fmt.Sprintf("lock %q is %s", registry.LockName(r.ID), state))
+	p := wire.NewProblem(wire.CodeIDTaken, fmt.Sprintf("lock %q is %s", lock.Name(r.ID), state))
 	p.Reason, p.Holder = wire.ReasonLocked, &wire.Holder{Epoch: epoch, ExpiresInMS: max(0, r.remainingMS)}
 	return p
 }

@@ -11,10 +11,11 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // UUID returns the text of a message id.
-func UUID(id registry.MessageID) string { return uuid.UUID(id).String() }
+func UUID(id mail.MessageID) string { return uuid.UUID(id).String() }
 
 // Sent returns the response to a send or a requeue.
 func Sent(result *registry.Result) wire.Sent {
@@ -29,7 +30,7 @@ func Sent(result *registry.Result) wire.Sent {
 }
 
 // Delivered returns the response to a message for an owner or a service.
-func Delivered(id registry.MessageID, result *registry.Result) wire.Delivered {
+func Delivered(id mail.MessageID, result *registry.Result) wire.Delivered {
 	return wire.Delivered{
 		ID:         UUID(id),
 		Recipients: result.Fanout.Recipients,
@@ -40,15 +41,15 @@ func Delivered(id registry.MessageID, result *registry.Result) wire.Delivered {
 }
 
 // Gap returns a range of expired messages, nil for nil.
-func Gap(gap *registry.Gap) *wire.Gap {
+func Gap(gap *mail.Gap) *wire.Gap {
 	if gap == nil {
 		return nil
 	}
-	return &wire.Gap{From: gap.From, To: gap.To, Cause: registry.MessageExpired.String()}
+	return &wire.Gap{From: gap.From, To: gap.To, Cause: mail.MessageExpired.String()}
 }
 
 // Message returns a message with its body.
-func Message(m *registry.Message, body *registry.Body) wire.Message {
+func Message(m *mail.Message, body *mail.Body) wire.Message {
 	shown := wire.Message{
 		ID:         UUID(m.ID),
 		Offset:     m.Offset,

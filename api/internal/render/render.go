@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -254,7 +255,7 @@ func Services(counts []registry.ServiceCount) []wire.Service {
 }
 
 // Token describes a token without its hash.
-func Token(t *registry.Token, now time.Time) wire.Token {
+func Token(t *policy.Token, now time.Time) wire.Token {
 	state := wire.TokenActive
 	switch {
 	case t.RevokedAt != 0:
@@ -262,7 +263,7 @@ func Token(t *registry.Token, now time.Time) wire.Token {
 	case t.Expired(now.UnixMilli()):
 		state = wire.TokenExpired
 	}
-	role, backup := t.Role, t.Role == registry.BackupRole
+	role, backup := t.Role, t.Role == policy.BackupRole
 	if backup {
 		role = wire.RoleReader
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // Bans serves the routes of kicks and bans.
@@ -31,10 +32,10 @@ func (s *Bans) PostBan(ctx context.Context, r *exchange.Request) (exchange.Respo
 // would look successful, and affect nobody.
 func (s *Bans) checkNamespace(r *exchange.Request) (err error) {
 	s.Node.View(func(replica *registry.Replica, _ time.Duration) {
-		if r.NS != wire.DefaultNS || len(replica.TicketKeys(r.NS)) > 0 {
+		if r.NS != wire.DefaultNS || len(replica.Policy().TicketKeys(r.NS)) > 0 {
 			return
 		}
-		for _, k := range replica.AllTicketKeys() {
+		for _, k := range replica.Policy().AllTicketKeys() {
 			if r.Caller.CoversNamespace(k.NS) {
 				err = problem.Invalid(params.NS, "namespace default has no ticket key: name the tickets' namespace, as with --ns %[1]s (in the API, ns=%[1]s)", k.NS)
 				return
@@ -70,12 +71,12 @@ func (s *Bans) commit(ctx context.Context, r *exchange.Request, c *registry.PutB
 		err = wire.NewProblem(wire.CodeNotFound, fmt.Sprintf("namespace %s has no ban with the owner %q and the room %q", r.NS, c.Ban.Owner, c.Ban.Room))
 	case result.Code == core.OverQuota:
 		err = wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf("an owner has at most %d bans and kicks, a namespace %d and a cluster %d: "+
-			"lift the bans that are not needed; like kicks, they count for another hour", registry.MaxOwnerBans, registry.MaxNamespaceBans, registry.MaxBans))
+			"lift the bans that are not needed; like kicks, they count for another hour", policy.MaxOwnerBans, policy.MaxNamespaceBans, policy.MaxBans))
 	default:
 		err = problem.OfResult(&result, r.NS, c.Ban.Owner, 0)
 	}
-	var stored registry.Ban
-	s.Node.View(func(replica *registry.Replica, _ time.Duration) { stored, _ = replica.Ban(c.Ban.Key) })
+	var stored policy.Ban
+	s.Node.View(func(replica *registry.Replica, _ time.Duration) { stored, _ = replica.Policy().Ban(c.Ban.BanKey) })
 	r.Audit(action, err, "ns", r.NS, "subject", c.Ban.Owner, "room", c.Ban.Room)
 	return exchange.OK(access.ShowBan(&stored)), err
 }
@@ -88,10 +89,10 @@ func (s *Bans) GetBans(_ context.Context, r *exchange.Request) (exchange.Respons
 	if err := cmp.Or(s.Access.AuthorizeNamespace(r.Caller, access.PermissionBan, r.NS), r.Query.Err()); err != nil {
 		return exchange.Response{}, err
 	}
-	from, page := registry.BanKey{NS: r.NS}, wire.Bans{Bans: []wire.Ban{}}
+	from, page := policy.BanKey{NS: r.NS}, wire.Bans{Bans: []wire.Ban{}}
 	from.Owner, from.Room, _ = strings.Cut(cmp.Or(cursor.After, owner), "\n")
 	r.View(func(replica *registry.Replica, _ time.Duration) {
-		for b := range replica.BansFrom(from) {
+		for b := range replica.Policy().BansFrom(from) {
 			if b.NS != r.NS || b.Owner != cmp.Or(owner, b.Owner) {
 				return
 			}

@@ -16,13 +16,14 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 // GetDrains lists the kept drains.
 func (s *Incidents) GetDrains(_ context.Context, r *exchange.Request) (exchange.Response, error) {
-	var records []registry.IncidentRecord
+	var records []tables.Record
 	r.View(func(replica *registry.Replica, _ time.Duration) {
-		_, records = replica.IncidentTable(registry.DrainTable, 0)
+		_, records = replica.Tables().ListIfChanged(tables.Drains, 0)
 	})
 	list := []wire.Drain{}
 	for _, record := range records {
@@ -64,7 +65,7 @@ func (s *Incidents) DeleteDrain(ctx context.Context, r *exchange.Request) (excha
 	}
 	var stored string
 	s.Node.View(func(replica *registry.Replica, _ time.Duration) {
-		stored = replica.IncidentValue(registry.IncidentKey{Table: registry.DrainTable, NS: r.NS, Name: r.ID})
+		stored = replica.Tables().Get(tables.Key{Table: tables.Drains, NS: r.NS, Name: r.ID})
 	})
 	var d wire.Drain
 	if json.Unmarshal([]byte(stored), &d) != nil {

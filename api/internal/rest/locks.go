@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/lock"
 )
 
 // Locks serves the routes that read locks. Contenders join and leave through the lease routes.
@@ -63,7 +64,7 @@ func (s *Locks) GetLock(ctx context.Context, r *exchange.Request) (exchange.Resp
 	if wait > 0 {
 		err = longPoll(ctx, s.Service, r, core.Identity{NS: r.NS, ID: key}, wait, func(context.Context) (changed bool, _ uint64) {
 			r.View(func(replica *registry.Replica, _ time.Duration) {
-				changed = replica.Lock(r.NS, key, 0).Version != known
+				changed = replica.Locks().Status(r.NS, key, 0).Version != known
 			})
 			return changed, 0
 		})
@@ -77,7 +78,7 @@ func (s *Locks) GetLock(ctx context.Context, r *exchange.Request) (exchange.Resp
 	var shown wire.Lock
 	r.Reading.Viewed = false // the response has the revision of the last view
 	r.View(func(replica *registry.Replica, mono time.Duration) {
-		shown = s.showLock(r.NS, replica.Lock(r.NS, key, limit), replica, mono)
+		shown = s.showLock(r.NS, replica.Locks().Status(r.NS, key, limit), replica, mono)
 		if shown.LockName = r.ID; r.ID == key {
 			shown.LockName = inventory.LockName(replica, r.NS, key)
 		}
@@ -85,7 +86,7 @@ func (s *Locks) GetLock(ctx context.Context, r *exchange.Request) (exchange.Resp
 	return exchange.OK(shown), nil
 }
 
-func (s *Locks) showLock(ns string, l registry.LockStatus, replica *registry.Replica, mono time.Duration) wire.Lock {
+func (s *Locks) showLock(ns string, l lock.Status, replica *registry.Replica, mono time.Duration) wire.Lock {
 	show := func(leases []lease.Lease) []wire.Lease {
 		shown := make([]wire.Lease, len(leases))
 		for i := range leases {
@@ -133,7 +134,7 @@ func (s *Locks) GetLocks(_ context.Context, r *exchange.Request) (exchange.Respo
 
 // namedLock is a lock with its wire.LockSummary.LockName.
 type namedLock struct {
-	registry.LockSummary
+	lock.Summary
 	lockName string
 }
 
@@ -141,7 +142,7 @@ type namedLock struct {
 func listLocks(r *exchange.Request, p listPage) (locks []namedLock, more bool) {
 	holders := 0
 	r.View(func(replica *registry.Replica, _ time.Duration) {
-		replica.Locks(r.NS, p.from.After, func(l registry.LockSummary) bool {
+		replica.Locks().List(r.NS, p.from.After, func(l lock.Summary) bool {
 			if more = len(locks) == p.limit || holders >= maxPageHolders; !more {
 				locks, holders = append(locks, namedLock{l, inventory.LockName(replica, r.NS, l.Name)}), holders+len(l.Holders)
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // The pause after a scan of mailboxes, which is about 50 times its work (BenchmarkScans).
@@ -41,7 +42,7 @@ type mailboxList struct {
 
 func scanMailboxes(node backend.Node) (mailboxLists, time.Duration) {
 	all := make(mailboxLists)
-	positions := scanReplica(node, (*registry.Replica).ScanMailboxes, func(b *registry.MailboxCount) {
+	positions := scanReplica(node, stepMailboxes, func(b *mail.Count) {
 		list := all[b.NS]
 		if list == nil {
 			list = new(mailboxList)
@@ -159,7 +160,7 @@ func (s *Mail) GetMailboxes(ctx context.Context, r *exchange.Request) (exchange.
 	ranges := list.visibleRanges(r.Caller)
 	body := wire.MailboxesPage{Totals: list.sumRanges(ranges), AgeMS: res.ageMS()}
 	if r.Caller.CountsAllMail() {
-		s.Node.View(func(replica *registry.Replica, _ time.Duration) { body.Waiting = replica.WaitingIn(r.NS) })
+		s.Node.View(func(replica *registry.Replica, _ time.Duration) { body.Waiting = replica.Mail().WaitingIn(r.NS) })
 	}
 	var more bool
 	if order == orderOldest { // ages change all the time, so no cursor could continue this order
@@ -178,4 +179,8 @@ func (s *Mail) GetMailboxes(ctx context.Context, r *exchange.Request) (exchange.
 		body.NextCursor = p.nextCursor(r, body.Mailboxes[p.limit-1].ID)
 	}
 	return exchange.OK(body), nil
+}
+
+func stepMailboxes(r *registry.Replica, from int, mono time.Duration, found []mail.Count) ([]mail.Count, int, bool) {
+	return r.Mail().ScanMailboxes(from, r.ClusterNow(mono), found)
 }

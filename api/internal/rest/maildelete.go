@@ -9,7 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// DeleteMail deletes up to registry.MaxDeleted messages of a mailbox, an owner or a sender.
+// DeleteMail deletes up to mail.MaxDeleted messages of a mailbox, an owner or a sender.
 func (s *Mail) DeleteMail(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	if err := s.Access.AuthorizeNamespace(r.Caller, access.PermissionManageMail, r.NS); err != nil {
 		return exchange.Response{}, err

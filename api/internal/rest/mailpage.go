@@ -7,7 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 const (
@@ -32,11 +32,11 @@ func askedPageBytes(r *http.Request) (int, error) {
 }
 
 // countFitting returns how many of the messages one page may hold.
-func countFitting(messages []registry.Message) int { return countWithin(messages, maxPageBytes, 0) }
+func countFitting(messages []mail.Message) int { return countWithin(messages, maxPageBytes, 0) }
 
 // countWithin returns how many of the messages fit into limit bytes, if each takes overhead bytes
 // beside its body. The first message always fits.
-func countWithin(messages []registry.Message, limit, overhead int) int {
+func countWithin(messages []mail.Message, limit, overhead int) int {
 	bytes := 0
 	for i := range messages {
 		if bytes += int(messages[i].Size) + overhead; bytes > limit && i > 0 {

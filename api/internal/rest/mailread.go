@@ -18,13 +18,14 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // GetMailbox counts what is in a mailbox.
 func (s *Mail) GetMailbox(_ context.Context, r *exchange.Request) (exchange.Response, error) {
-	var box registry.Mailbox
+	var box mail.Mailbox
 	r.View(func(replica *registry.Replica, mono time.Duration) {
-		box = replica.Mailbox(r.NS, r.ID, replica.ClusterNow(mono))
+		box = replica.Mail().Mailbox(r.NS, r.ID, replica.ClusterNow(mono))
 	})
 	return exchange.OK(wire.Mailbox{
 		NS:          r.NS,
@@ -39,10 +40,10 @@ func (s *Mail) GetMailbox(_ context.Context, r *exchange.Request) (exchange.Resp
 
 // GetMessage returns the state of one message.
 func (s *Mail) GetMessage(_ context.Context, r *exchange.Request) (exchange.Response, error) {
-	var m registry.Message
+	var m mail.Message
 	var known bool
 	r.View(func(replica *registry.Replica, _ time.Duration) {
-		m, known = replica.Message(r.NS, r.ID, r.Message)
+		m, known = replica.Mail().Message(r.NS, r.ID, r.Message)
 	})
 	if !known {
 		return exchange.Response{}, problem.NoMessage(r.NS, r.ID)
@@ -94,7 +95,7 @@ func (s *Mail) GetMessages(ctx context.Context, r *exchange.Request) (exchange.R
 }
 
 // isLarge reports whether messages take more than a small response.
-func isLarge(messages []registry.Message) bool {
+func isLarge(messages []mail.Message) bool {
 	bytes := 0
 	for i := range messages {
 		bytes += int(messages[i].Size) + envelopeBytes
@@ -125,7 +126,7 @@ func (s *Mail) GetDeadLetters(_ context.Context, r *exchange.Request) (exchange.
 		return exchange.Response{}, err
 	}
 	dead, more := s.viewDead(r, after, p.limit)
-	tag := pageTag(p, dead, more, func(tag *params.ETag, m *registry.Message) {
+	tag := pageTag(p, dead, more, func(tag *params.ETag, m *mail.Message) {
 		tag.Number(m.Offset)
 		tag.Number(uint64(m.Attempts))
 	})
@@ -142,9 +143,9 @@ func (s *Mail) GetDeadLetters(_ context.Context, r *exchange.Request) (exchange.
 }
 
 // viewDead returns the dead letters of a page, and whether there are more.
-func (s *Mail) viewDead(r *exchange.Request, after uint64, limit int) (dead []registry.Message, more bool) {
+func (s *Mail) viewDead(r *exchange.Request, after uint64, limit int) (dead []mail.Message, more bool) {
 	r.View(func(replica *registry.Replica, _ time.Duration) {
-		dead = replica.DeadLetters(r.NS, r.ID, after, limit+1)
+		dead = replica.Mail().DeadLetters(r.NS, r.ID, after, limit+1)
 	})
 	fit := min(limit, countFitting(dead))
 	return dead[:fit], len(dead) > fit
@@ -152,7 +153,7 @@ func (s *Mail) viewDead(r *exchange.Request, after uint64, limit int) (dead []re
 
 // awaitMail returns a page with at least one message, or the page at the end of the wait.
 // A gap alone does not end the wait, because the reader would get it again at once.
-func (s *Mail) awaitMail(ctx context.Context, r *exchange.Request, q *mailQuery) (page registry.MessagePage, err error) {
+func (s *Mail) awaitMail(ctx context.Context, r *exchange.Request, q *mailQuery) (page mail.Page, err error) {
 	err = longPoll(ctx, s.Service, r, q.box, q.wait, func(ctx context.Context) (bool, uint64) {
 		page = s.readMail(ctx, r, q)
 		return len(page.Messages) > 0, page.DueMS
@@ -168,7 +169,7 @@ func (s *Mail) awaitMail(ctx context.Context, r *exchange.Request, q *mailQuery)
 // readMail returns a page of a mailbox. A reader that stands at an offset which the
 // mailbox never gave has it from an earlier cluster, or from a node that is ahead of
 // this one. Once a quorum has said which, it reads from the oldest message.
-func (s *Mail) readMail(ctx context.Context, r *exchange.Request, q *mailQuery) registry.MessagePage {
+func (s *Mail) readMail(ctx context.Context, r *exchange.Request, q *mailQuery) mail.Page {
 	page, beyond := s.viewMail(r, q)
 	if !beyond || s.AwaitConsistency(ctx, backend.Linearizable) != nil {
 		return page
@@ -182,11 +183,11 @@ func (s *Mail) readMail(ctx context.Context, r *exchange.Request, q *mailQuery) 
 
 // viewMail returns a page that is not too large, and whether the mailbox ends before
 // the offset that was asked after.
-func (s *Mail) viewMail(r *exchange.Request, q *mailQuery) (page registry.MessagePage, beyond bool) {
+func (s *Mail) viewMail(r *exchange.Request, q *mailQuery) (page mail.Page, beyond bool) {
 	r.Reading.Viewed = false // the answer has the revision of the last view
 	status := s.Node.Status()
 	r.View(func(replica *registry.Replica, mono time.Duration) {
-		beyond = q.after > replica.LastOffset(q.box.NS, q.box.ID)
+		beyond = q.after > replica.Mail().LastOffset(q.box.NS, q.box.ID)
 		page = ops.PendingMessages(replica, mono, status, q.box, q.after, q.limit)
 		if fit := min(countFitting(page.Messages), countWithin(page.Messages, q.bytes, envelopeBytes)); fit < len(page.Messages) {
 			page = ops.PendingMessages(replica, mono, status, q.box, q.after, fit)

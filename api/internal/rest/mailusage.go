@@ -14,15 +14,23 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // mailUsage has the largest senders and recipients of each namespace, in one order for all namespaces.
-type mailUsage struct{ senders, recipients []registry.MailUsage }
+type mailUsage struct{ senders, recipients []mail.Usage }
+
+// stepUsage makes a scanStep of a scan of senders or recipients.
+func stepUsage(scan func(*mail.Reader, int, []mail.Usage) ([]mail.Usage, int, bool)) scanStep[mail.Usage] {
+	return func(r *registry.Replica, from int, _ time.Duration, found []mail.Usage) ([]mail.Usage, int, bool) {
+		return scan(r.Mail(), from, found)
+	}
+}
 
 func scanMailUsage(node backend.Node) (all mailUsage, pause time.Duration) {
-	positions := scanReplica(node, (*registry.Replica).ScanSenders, func(u *registry.MailUsage) { all.senders = append(all.senders, *u) })
+	positions := scanReplica(node, stepUsage((*mail.Reader).ScanSenders), func(u *mail.Usage) { all.senders = append(all.senders, *u) })
 	owners := make(map[core.Identity]int) // indexes of all.recipients
-	positions += scanReplica(node, (*registry.Replica).ScanRecipients, func(u *registry.MailUsage) {
+	positions += scanReplica(node, stepUsage((*mail.Reader).ScanRecipients), func(u *mail.Usage) {
 		if u.IsOwner {
 			name := core.Identity{NS: u.NS, ID: u.Name}
 			if i, known := owners[name]; known {
@@ -39,8 +47,8 @@ func scanMailUsage(node backend.Node) (all mailUsage, pause time.Duration) {
 }
 
 // keepLargest sorts rows by falling size, and returns the first wire.MaxLimit of each namespace.
-func keepLargest(rows []registry.MailUsage) (largest []registry.MailUsage) {
-	sorting.Func(rows, func(a, b registry.MailUsage) int {
+func keepLargest(rows []mail.Usage) (largest []mail.Usage) {
+	sorting.Func(rows, func(a, b mail.Usage) int {
 		if a.Bytes != b.Bytes {
 			return cmp.Compare(b.Bytes, a.Bytes)
 		}
@@ -79,7 +87,7 @@ func (s *Mail) GetUsage(ctx context.Context, r *exchange.Request) (exchange.Resp
 	}), nil
 }
 
-func firstRows[T any](rows []registry.MailUsage, shown func(ns string) bool, limit int, show func(*registry.MailUsage) T) []T {
+func firstRows[T any](rows []mail.Usage, shown func(ns string) bool, limit int, show func(*mail.Usage) T) []T {
 	page := []T{}
 	for i := 0; i < len(rows) && len(page) < limit; i++ {
 		if shown(rows[i].NS) {
@@ -89,11 +97,11 @@ func firstRows[T any](rows []registry.MailUsage, shown func(ns string) bool, lim
 	return page
 }
 
-func showSender(u *registry.MailUsage) wire.MailSender {
+func showSender(u *mail.Usage) wire.MailSender {
 	return wire.MailSender{NS: u.NS, Sender: u.Name, Messages: u.Messages, Bytes: u.Bytes}
 }
 
-func showRecipient(u *registry.MailUsage) wire.MailRecipient {
+func showRecipient(u *mail.Usage) wire.MailRecipient {
 	if u.IsOwner {
 		return wire.MailRecipient{NS: u.NS, Owner: u.Name, Messages: u.Messages, Bytes: u.Bytes}
 	}

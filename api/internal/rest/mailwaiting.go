@@ -14,33 +14,30 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // GetWaiting lists the messages that wait for an owner.
 func (s *Mail) GetWaiting(_ context.Context, r *exchange.Request) (exchange.Response, error) {
-	return s.listWaiting(r, "waiting", registry.OwnerMailbox(r.ID), (*registry.Replica).WaitingMessages)
+	return s.listWaiting(r, "waiting", mail.OwnerMailbox(r.ID))
 }
 
 // GetMailboxWaiting lists all pending messages of a mailbox, also those that a reader would not get yet.
 // It delivers none of them.
 func (s *Mail) GetMailboxWaiting(_ context.Context, r *exchange.Request) (exchange.Response, error) {
-	return s.listWaiting(r, "pending", r.ID, (*registry.Replica).AllMessages)
+	return s.listWaiting(r, "pending", r.ID)
 }
 
-// messageLister returns the messages after an offset that wait for an owner or an id.
-type messageLister func(r *registry.Replica, ns, name string, after uint64, limit int, now uint64) []registry.Message
-
-// listWaiting returns a page of the messages that list finds. Their bodies are in mailbox, and the cursors
-// are valid only for listName.
-func (s *Mail) listWaiting(r *exchange.Request, listName, mailbox string, list messageLister) (exchange.Response, error) {
+// listWaiting returns a page of the pending messages of a mailbox. The cursors are valid only for listName.
+func (s *Mail) listWaiting(r *exchange.Request, listName, mailbox string) (exchange.Response, error) {
 	p, after, err := beginNumberedPage(s.Service, r, params.ListKey(listName).With(r.NS, r.ID))
 	if err != nil {
 		return exchange.Response{}, err
 	}
 
-	var waiting []registry.Message
+	var waiting []mail.Message
 	r.View(func(replica *registry.Replica, mono time.Duration) {
-		waiting = list(replica, r.NS, r.ID, after, p.limit+1, replica.ClusterNow(mono))
+		waiting = replica.Mail().AllMessages(r.NS, mailbox, after, p.limit+1, replica.ClusterNow(mono))
 	})
 	fit := min(p.limit, countFitting(waiting))
 	more := fit < len(waiting)
@@ -59,7 +56,7 @@ func (s *Mail) listWaiting(r *exchange.Request, listName, mailbox string, list m
 }
 
 // tagWaiting leaves out the time left, which changes with every request.
-func tagWaiting(tag *params.ETag, m *registry.Message) {
+func tagWaiting(tag *params.ETag, m *mail.Message) {
 	tag.Number(m.Offset)
 	tag.Number(uint64(m.Attempts))
 	tag.Text(strconv.FormatBool(m.Ordered))
@@ -68,15 +65,15 @@ func tagWaiting(tag *params.ETag, m *registry.Message) {
 
 // GetOwnerMessage returns the state of a message to an owner, and the message while it waits.
 func (s *Mail) GetOwnerMessage(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	var box core.Identity
-	var m registry.Message
+	box := core.Identity{NS: r.NS}
+	var m mail.Message
 	var known bool
 	r.View(func(replica *registry.Replica, mono time.Duration) {
-		if m, box, known = replica.OwnerMessage(r.NS, r.ID, r.Message); m.State != registry.MessagePending {
+		if m, box.ID, known = replica.Mail().OwnerMessage(r.NS, r.ID, r.Message); m.State != mail.MessagePending {
 			return
 		}
-		m.State = registry.MessageExpired // unless it has time left
-		if next := replica.AllMessages(box.NS, box.ID, m.Offset-1, 1, replica.ClusterNow(mono)); len(next) > 0 && next[0].ID == m.ID {
+		m.State = mail.MessageExpired // unless it has time left
+		if next := replica.Mail().AllMessages(box.NS, box.ID, m.Offset-1, 1, replica.ClusterNow(mono)); len(next) > 0 && next[0].ID == m.ID {
 			m = next[0]
 		}
 	})
@@ -84,7 +81,7 @@ func (s *Mail) GetOwnerMessage(ctx context.Context, r *exchange.Request) (exchan
 		return exchange.Response{}, noOwnerMessage(r)
 	}
 	body := render.OwnerMessage{ID: render.UUID(m.ID), State: m.State.String()}
-	if m.State != registry.MessagePending {
+	if m.State != mail.MessagePending {
 		return exchange.OK(body), nil
 	}
 	message, waits, err := s.ReadMessage(box, &m)

@@ -26,7 +26,7 @@ func (s *Lists) GetOwners(_ context.Context, r *exchange.Request) (exchange.Resp
 		for _, name := range replica.Owners(q) {
 			row := wire.ListedOwner{Presence: render.Presence(name, replica.Presence(r.NS, name)), MailHidden: !countsMail}
 			if countsMail {
-				row.Waiting = replica.Waiting(r.NS, name)
+				row.Waiting = replica.Mail().Waiting(r.NS, name)
 			}
 			page.Owners = append(page.Owners, row)
 		}
@@ -49,7 +49,7 @@ func (s *Lists) GetOwner(_ context.Context, r *exchange.Request) (exchange.Respo
 			return
 		}
 		if r.Caller.CountsAllMail() {
-			owner.Waiting = replica.Waiting(r.NS, r.ID)
+			owner.Waiting = replica.Mail().Waiting(r.NS, r.ID)
 		}
 		for _, device := range replica.Devices(r.NS, r.ID) {
 			if r.Caller.SeesLease(&device) {

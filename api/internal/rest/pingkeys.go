@@ -17,11 +17,12 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // The limits of valid ping keys. They count as tokens, and must leave capacity for those.
 const (
-	maxPingKeys      = registry.MaxTokens / 2
+	maxPingKeys      = policy.MaxTokens / 2
 	maxPingKeysPerNS = 1000
 )
 
@@ -35,7 +36,7 @@ func (s *PingKeys) Ping(ctx context.Context, r *exchange.Request) (exchange.Resp
 	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
 	}
-	if key.Role == registry.PingOutputRole {
+	if key.Role == policy.PingOutputRole {
 		report.Output = params.RunOutput(r.ReadTail(params.MaxReadOutput))
 	}
 	// The ping counts even if its upload was slow or broke off.
@@ -80,7 +81,7 @@ func (s *PingKeys) hasIncident(ns, id string) bool {
 }
 
 // labelsOf returns what a key gives its jobs.
-func labelsOf(key *registry.Token) (service string, tags []string) {
+func labelsOf(key *policy.Token) (service string, tags []string) {
 	if len(key.Services) == 0 {
 		return "", nil
 	}
@@ -151,15 +152,15 @@ func keysOf(keys []wire.PingKey, ns string) []wire.PingKey {
 }
 
 func pingKeys(view func(func(*registry.Replica, time.Duration))) []wire.PingKey {
-	var tokens []registry.Token
-	view(func(r *registry.Replica, _ time.Duration) { tokens = r.Tokens() })
+	var tokens []policy.Token
+	view(func(r *registry.Replica, _ time.Duration) { tokens = r.Policy().Tokens() })
 	keys := []wire.PingKey{}
 	for _, t := range tokens {
 		if t.IsPingKey() {
 			service, tags := labelsOf(&t)
 			keys = append(keys, wire.PingKey{
 				ID: t.ID, NS: t.Namespaces[0], CreatedAt: wire.Time(t.CreatedAt), RevokedAt: wire.Time(t.RevokedAt),
-				NewPingKey: wire.NewPingKey{Name: t.Name, Jobs: t.IDs, KeepOutput: t.Role == registry.PingOutputRole, Service: service, Tags: tags},
+				NewPingKey: wire.NewPingKey{Name: t.Name, Jobs: t.IDs, KeepOutput: t.Role == policy.PingOutputRole, Service: service, Tags: tags},
 			})
 		}
 	}

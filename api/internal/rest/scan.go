@@ -79,7 +79,7 @@ func (sc *sharedScan[T]) latest(s *ops.Service) *scanResult[T] {
 	return sc.last
 }
 
-// scanStep is Replica.ScanSilent or Replica.ScanMailboxes.
+// scanStep appends what it finds from a position on. It returns the next position, and whether another step follows.
 type scanStep[T any] func(r *registry.Replica, from int, mono time.Duration, found []T) ([]T, int, bool)
 
 // scanReplica runs each step in a view of its own, and calls visit outside of the views. It

@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // viewTimer records how long each view of the replica takes.
@@ -41,7 +43,7 @@ func newScanned(leases, mailboxes int) (n *backendtest.Node, advance func(time.D
 		n.Apply(&registry.Grant{NS: "default", ID: fmt.Sprint("web-", i), TTL: 10_000})
 	}
 	for range mailboxes {
-		n.Apply(&registry.Send{NS: "default", ID: uuid.NewString(), Message: registry.MessageID(uuid.New()), TTL: 3_600_000, Body: registry.Body{Data: []byte("1")}})
+		n.Apply(&registry.Send{NS: "default", ID: uuid.NewString(), Message: mail.MessageID(uuid.New()), TTL: 3_600_000, Body: mail.Body{Data: []byte("1")}})
 	}
 	return n, func(d time.Duration) {
 		for end := now + d; now < end; n.Replica.Tick(now) {

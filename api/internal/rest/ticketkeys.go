@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // TicketKeys serves the routes of the keys that verify tickets.
@@ -46,7 +47,7 @@ func (s *TicketKeys) PostKey(ctx context.Context, r *exchange.Request) (exchange
 }
 
 // admitKey refuses a key that is not stored yet, if this node takes no new ones.
-func (s *TicketKeys) admitKey(ctx context.Context, k *registry.TicketKey) error {
+func (s *TicketKeys) admitKey(ctx context.Context, k *policy.TicketKey) error {
 	if !s.Access.RefuseTicketKeys {
 		return nil
 	}
@@ -55,7 +56,7 @@ func (s *TicketKeys) admitKey(ctx context.Context, k *registry.TicketKey) error 
 	}
 
 	var stored bool
-	s.Node.View(func(replica *registry.Replica, _ time.Duration) { _, stored = replica.TicketKey(k.NS, k.ID) })
+	s.Node.View(func(replica *registry.Replica, _ time.Duration) { _, stored = replica.Policy().TicketKey(k.NS, k.ID) })
 	if stored {
 		return nil
 	}
@@ -71,8 +72,8 @@ func (s *TicketKeys) GetKeys(_ context.Context, r *exchange.Request) (exchange.R
 			return exchange.Response{}, err
 		}
 	}
-	var all []registry.TicketKey
-	r.View(func(replica *registry.Replica, _ time.Duration) { all = replica.AllTicketKeys() })
+	var all []policy.TicketKey
+	r.View(func(replica *registry.Replica, _ time.Duration) { all = replica.Policy().AllTicketKeys() })
 	shown := []wire.TicketKey{}
 	for _, k := range all {
 		if r.Caller.CoversNamespace(k.NS) && (!named || k.NS == r.NS) {
@@ -87,11 +88,11 @@ func (s *TicketKeys) DeleteKey(ctx context.Context, r *exchange.Request) (exchan
 	if err := s.AwaitConsistency(ctx, backend.Leader); err != nil { // another node may just have added it
 		return exchange.Response{}, err
 	}
-	var all []registry.TicketKey
-	s.Node.View(func(replica *registry.Replica, _ time.Duration) { all = replica.AllTicketKeys() })
-	i := slices.IndexFunc(all, func(k registry.TicketKey) bool { return k.ID == r.ID && r.Caller.CoversNamespace(k.NS) })
+	var all []policy.TicketKey
+	s.Node.View(func(replica *registry.Replica, _ time.Duration) { all = replica.Policy().AllTicketKeys() })
+	i := slices.IndexFunc(all, func(k policy.TicketKey) bool { return k.ID == r.ID && r.Caller.CoversNamespace(k.NS) })
 	if i < 0 {
-		return exchange.Response{}, keyCommandError(core.NotFound, &registry.TicketKey{ID: r.ID})
+		return exchange.Response{}, keyCommandError(core.NotFound, &policy.TicketKey{ID: r.ID})
 	}
 	k := all[i]
 	_, err := s.commit(ctx, &registry.RevokeTicketKey{NS: k.NS, ID: k.ID}, &k)
@@ -101,13 +102,13 @@ func (s *TicketKeys) DeleteKey(ctx context.Context, r *exchange.Request) (exchan
 
 // commit commits a command about a key, returns its refusal as an error, and updates k from the
 // replica.
-func (s *TicketKeys) commit(ctx context.Context, cmd registry.Command, k *registry.TicketKey) (core.Code, error) {
+func (s *TicketKeys) commit(ctx context.Context, cmd registry.Command, k *policy.TicketKey) (core.Code, error) {
 	result, err := s.Commit(ctx, cmd)
 	if err != nil {
 		return result.Code, err
 	}
 	s.Node.View(func(replica *registry.Replica, _ time.Duration) {
-		if stored, found := replica.TicketKey(k.NS, k.ID); found {
+		if stored, found := replica.Policy().TicketKey(k.NS, k.ID); found {
 			*k = stored
 		}
 	})
@@ -115,7 +116,7 @@ func (s *TicketKeys) commit(ctx context.Context, cmd registry.Command, k *regist
 }
 
 // keyCommandError returns the error for the result of a command about a key, or nil.
-func keyCommandError(code core.Code, k *registry.TicketKey) error {
+func keyCommandError(code core.Code, k *policy.TicketKey) error {
 	switch code {
 	case core.OK, core.Duplicate:
 		return nil
@@ -125,12 +126,12 @@ func keyCommandError(code core.Code, k *registry.TicketKey) error {
 		return problem.Invalid(fieldPublicKey, "this is key %s, which was revoked and cannot be registered again: make a new key pair", k.ID)
 	case core.TooManyTokens:
 		return problem.Invalid(fieldPublicKey, "a namespace has at most %d active ticket keys, and a cluster %d: revoke one that is not needed",
-			registry.MaxActiveTicketKeys, registry.MaxTicketKeys)
+			policy.MaxActiveTicketKeys, policy.MaxTicketKeys)
 	}
 	return fmt.Errorf("the command for ticket key %s was refused with code %d", k.ID, code)
 }
 
-func showKey(k *registry.TicketKey) wire.TicketKey {
+func showKey(k *policy.TicketKey) wire.TicketKey {
 	shown := wire.TicketKey{
 		ID: k.ID, NS: k.NS, Name: k.Name, Algorithm: k.Algorithm, State: wire.TokenActive,
 		PublicKey: string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: []byte(k.Public)})),

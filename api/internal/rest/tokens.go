@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // fieldTokens is the field of a problem that the node or the cluster has with tokens as such.
@@ -56,10 +57,10 @@ func (s *Admin) GetTokens(ctx context.Context, r *exchange.Request) (exchange.Re
 	if err := s.beginTokenRequest(r); err != nil {
 		return exchange.Response{}, err
 	}
-	var first registry.Token
-	var stored []registry.Token
+	var first policy.Token
+	var stored []policy.Token
 	r.View(func(replica *registry.Replica, _ time.Duration) {
-		first, stored = s.describeFirstToken(replica), slices.DeleteFunc(replica.Tokens(), func(t registry.Token) bool { return t.IsPingKey() })
+		first, stored = s.describeFirstToken(replica), slices.DeleteFunc(replica.Policy().Tokens(), func(t policy.Token) bool { return t.IsPingKey() })
 	})
 	now := time.Now()
 	shown := append(make([]wire.Token, 0, 1+len(stored)), render.Token(&first, now))
@@ -94,11 +95,11 @@ func (s *Admin) DeleteToken(ctx context.Context, r *exchange.Request) (exchange.
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	var all []registry.Token
+	var all []policy.Token
 	s.Node.View(func(replica *registry.Replica, _ time.Duration) {
-		all = append(replica.Tokens(), s.describeFirstToken(replica))
+		all = append(replica.Policy().Tokens(), s.describeFirstToken(replica))
 	})
-	i := slices.IndexFunc(all, func(t registry.Token) bool { return t.ID == cmd.ID })
+	i := slices.IndexFunc(all, func(t policy.Token) bool { return t.ID == cmd.ID })
 	if i < 0 { // it has given way to a new token already
 		return exchange.Response{}, tokenCommandError(core.NotFound, cmd.ID)
 	}
@@ -113,12 +114,12 @@ func (s *Admin) DeleteToken(ctx context.Context, r *exchange.Request) (exchange.
 	return exchange.OK(shown), nil
 }
 
-func managesTokens(t *registry.Token) bool {
+func managesTokens(t *policy.Token) bool {
 	return t.Role == wire.RoleAdmin && !t.IsBound()
 }
 
 // lockoutWarning returns a warning unless one of the tokens can manage tokens indefinitely.
-func lockoutWarning(tokens []registry.Token, now time.Time) string {
+func lockoutWarning(tokens []policy.Token, now time.Time) string {
 	var until int64
 	for i := range tokens {
 		if t := &tokens[i]; managesTokens(t) && t.RevokedAt == 0 {
@@ -168,18 +169,18 @@ func tokenCommandError(code core.Code, id string) error {
 		return problem.Invalid("id", "the first token is the only one that can create tokens: "+
 			"create another with rollcall token create --role admin, without --ns, --id and --service, before you revoke it")
 	case core.TooManyTokens:
-		return problem.Invalid(fieldTokens, "the cluster has %d valid tokens, which is the limit: revoke one that is not needed", registry.MaxTokens)
+		return problem.Invalid(fieldTokens, "the cluster has %d valid tokens, which is the limit: revoke one that is not needed", policy.MaxTokens)
 	}
 	return fmt.Errorf("the command for token %s was refused with code %d", id, code)
 }
 
 // describeFirstToken describes the tokens that are derived from this node's secrets as one.
 // It counts as revoked when all of them are.
-func (s *Admin) describeFirstToken(replica *registry.Replica) registry.Token {
-	t := registry.Token{ID: wire.FirstTokenID, Name: "derived from the secret", Role: wire.RoleAdmin}
+func (s *Admin) describeFirstToken(replica *registry.Replica) policy.Token {
+	t := policy.Token{ID: wire.FirstTokenID, Name: "derived from the secret", Role: wire.RoleAdmin}
 	var last int64
 	for _, hash := range s.Access.FirstTokens {
-		at := replica.FirstTokenRevokedAt(hash)
+		at := replica.Policy().FirstTokenRevokedAt(hash)
 		if at == 0 {
 			return t
 		}

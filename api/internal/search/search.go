@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // Caller says what the sender of a request may see.
@@ -211,7 +212,7 @@ func (f *finder) findLocks(s *scan.Scan, ns string) {
 	var keys []core.Identity
 	after := core.Identity{NS: ns}
 	scan.Each(s, func(r *registry.Replica, _ time.Duration, found []namedLock) ([]namedLock, bool) {
-		if keys = r.ScanLockNames(after, keys[:0]); len(keys) == 0 {
+		if keys = r.Locks().ScanNames(after, keys[:0]); len(keys) == 0 {
 			return found, false
 		}
 		for _, key := range keys {
@@ -228,10 +229,10 @@ func (f *finder) findLocks(s *scan.Scan, ns string) {
 
 func (f *finder) findMailboxes(s *scan.Scan) {
 	position := 0
-	scan.Each(s, func(r *registry.Replica, mono time.Duration, found []registry.MailboxCount) (_ []registry.MailboxCount, more bool) {
-		found, position, more = r.ScanMailboxes(position, mono, found)
+	scan.Each(s, func(r *registry.Replica, mono time.Duration, found []mail.Count) (_ []mail.Count, more bool) {
+		found, position, more = r.Mail().ScanMailboxes(position, r.ClusterNow(mono), found)
 		return found, more
-	}, func(b *registry.MailboxCount) {
+	}, func(b *mail.Count) {
 		if f.covers(b.NS) && f.Caller.MayCountMail(b.NS, b.ID) {
 			f.add(f.name.grade(b.ID), mailbox, b.ID, &registry.Brief{NS: b.NS})
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // mailPageSize is how many messages of one mailbox are read at once.
@@ -95,7 +96,7 @@ func (w *writer) pushMailbox(b []byte, lease *heldLease) (_ []byte, count int, a
 	b, count = w.pushMisses(b, lease, misses)
 	w.scheduleRedelivery(lease, page.DueMS)
 	var attempts map[uint64]uint32 // nil unless the page has nacked messages
-	var again []registry.Message
+	var again []mail.Message
 	defer func() { w.recordRedelivery(lease.bell.ID(), again) }()
 	for i := range page.Messages {
 		m := &page.Messages[i]
@@ -134,18 +135,18 @@ func (w *writer) pushMailbox(b []byte, lease *heldLease) (_ []byte, count int, a
 }
 
 // readMailbox reads the messages after pushedOffset, and the nacked ones that are due.
-func (w *writer) readMailbox(lease *heldLease, limit int) (page registry.MessagePage, misses []registry.MailMiss) {
+func (w *writer) readMailbox(lease *heldLease, limit int) (page mail.Page, misses []mail.Miss) {
 	id, status := lease.bell.ID(), w.server.Node.Status()
 	w.server.Node.View(func(r *registry.Replica, mono time.Duration) {
 		page = ops.PendingMessages(r, mono, status, id, lease.pushedOffset, limit)
 		if w.wantsMisses.Load() {
-			misses = r.MailMisses(id.NS, id.ID, max(lease.epoch, lease.pushedMiss))
+			misses = r.Mail().Misses(id.NS, id.ID, max(lease.epoch, lease.pushedMiss))
 		}
 	})
 	return page, misses
 }
 
-func (w *writer) pushMisses(b []byte, lease *heldLease, misses []registry.MailMiss) ([]byte, int) {
+func (w *writer) pushMisses(b []byte, lease *heldLease, misses []mail.Miss) ([]byte, int) {
 	id := lease.bell.ID()
 	for _, m := range misses {
 		frame := wire.MissedMessages{Op: wire.OpMissed, To: id.ID, Service: m.Service, Revision: m.Revision}
@@ -159,12 +160,12 @@ func (w *writer) pushMisses(b []byte, lease *heldLease, misses []registry.MailMi
 }
 
 // needsPush reports whether a message is new, or was nacked since it was last pushed.
-func (l *heldLease) needsPush(m *registry.Message) bool {
+func (l *heldLease) needsPush(m *mail.Message) bool {
 	return m.Offset > l.pushedOffset || m.Attempts > l.redelivered[m.Offset]
 }
 
 // recordPush records that a message was pushed, and its attempts if it was nacked before.
-func (l *heldLease) recordPush(m *registry.Message, attempts map[uint64]uint32) {
+func (l *heldLease) recordPush(m *mail.Message, attempts map[uint64]uint32) {
 	l.pushedOffset = max(l.pushedOffset, m.Offset)
 	if m.Attempts == 0 {
 		return
@@ -176,7 +177,7 @@ func (l *heldLease) recordPush(m *registry.Message, attempts map[uint64]uint32) 
 }
 
 // pushMessage appends the frame of a message, unless the message has ended meanwhile.
-func (w *writer) pushMessage(b []byte, lease *heldLease, m *registry.Message) ([]byte, int) {
+func (w *writer) pushMessage(b []byte, lease *heldLease, m *mail.Message) ([]byte, int) {
 	id := lease.bell.ID()
 	message, found, err := w.server.ReadMessage(id, m)
 	if err != nil {
@@ -260,7 +261,7 @@ const goSDKUserAgent = "rollcall-go"
 //
 // A push to the Go SDK does not count. The SDK discards it unless an inbox runs, and an inbox
 // acknowledges by id, so a program that uses up_to has not seen it.
-func (w *writer) recordRedelivery(box core.Identity, messages []registry.Message) {
+func (w *writer) recordRedelivery(box core.Identity, messages []mail.Message) {
 	if len(messages) == 0 || w.isGoSDK {
 		return
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // applyingNode applies each command to its replica, and then calls afterCommand.
@@ -86,7 +87,7 @@ func newLatestNode() *backendtest.Node {
 }
 
 func sendToA(n *backendtest.Node) {
-	n.Apply(&registry.Send{NS: "default", ID: "a", Message: registry.MessageID{1}, TTL: 60_000})
+	n.Apply(&registry.Send{NS: "default", ID: "a", Message: mail.MessageID{1}, TTL: 60_000})
 }
 
 func replaceA(n *backendtest.Node) {

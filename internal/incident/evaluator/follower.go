@@ -310,7 +310,7 @@ func (f *follower) expectsReturn(c incident.Change) bool {
 
 	var drained bool
 	f.view(func(r *registry.Replica, _ time.Duration) {
-		drained = r.KeepsDrain(c.NS, c.ID) || r.KeepsDrain(c.NS, c.Details.Parent)
+		drained = r.Tables().KeepsDrain(c.NS, c.ID) || r.Tables().KeepsDrain(c.NS, c.Details.Parent)
 	})
 	return !drained
 }

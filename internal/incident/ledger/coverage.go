@@ -9,8 +9,8 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/spans"
-	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 const (
@@ -82,7 +82,7 @@ func (s *Snapshot) Cover(o Observation) *registry.WriteIncidents {
 }
 
 func (s *Snapshot) setCoverage(command *registry.WriteIncidents, c coverage) {
-	r := newRecord(tableid.Coverage, "", "coverage", c)
+	r := newRecord(tables.Coverage, "", "coverage", c)
 	command.If, command.Records = append(command.If, record{Key: r.Key, Value: s.coverage.Value}), append(command.Records, r)
 }
 

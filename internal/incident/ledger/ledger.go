@@ -14,9 +14,9 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
-	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 // The limits of what people declare.
@@ -37,10 +37,10 @@ type Cursor struct {
 	StopsAfter uint64 `json:"stops_after,omitempty"`
 }
 
-type record = registry.IncidentRecord
+type record = tables.Record
 
 func newRecord(table uint8, ns, name string, value any) record {
-	r := record{Key: registry.IncidentKey{Table: table, NS: ns, Name: name}}
+	r := record{Key: tables.Key{Table: table, NS: ns, Name: name}}
 	if value != nil {
 		var text strings.Builder
 		encoder := json.NewEncoder(&text)
@@ -62,19 +62,19 @@ func expectationName(s wire.Subject) string {
 }
 
 // JobKeys returns the keys of a job's record, of its expectation, and of the heartbeats of its runs.
-func JobKeys(who core.Identity) (job, expectation, heartbeats registry.IncidentKey) {
-	job = registry.IncidentKey{Table: tableid.Jobs, NS: who.NS, Name: who.ID}
-	expectation = registry.IncidentKey{Table: tableid.Expectations, NS: who.NS, Name: expectationName(wire.Subject{Kind: wire.SubjectJob, Name: who.ID})}
-	return job, expectation, registry.IncidentKey{Table: tableid.RunHeartbeats, NS: who.NS, Name: who.ID}
+func JobKeys(who core.Identity) (job, expectation, heartbeats tables.Key) {
+	job = tables.Key{Table: tables.Jobs, NS: who.NS, Name: who.ID}
+	expectation = tables.Key{Table: tables.Expectations, NS: who.NS, Name: expectationName(wire.Subject{Kind: wire.SubjectJob, Name: who.ID})}
+	return job, expectation, tables.Key{Table: tables.RunHeartbeats, NS: who.NS, Name: who.ID}
 }
 
 // JobIDs returns the ids that have the record of a job, or an expectation. They are in no order, and may be repeated.
 func JobIDs(view View) (ids []core.Identity) {
-	for _, table := range [...]uint8{tableid.Jobs, tableid.Expectations} {
+	for _, table := range [...]uint8{tables.Jobs, tables.Expectations} {
 		var records []record
-		view(func(r *registry.Replica, _ time.Duration) { _, records = r.IncidentTable(table, 0) })
+		view(func(r *registry.Replica, _ time.Duration) { _, records = r.Tables().ListIfChanged(table, 0) })
 		for _, r := range records {
-			if id, ofID := strings.CutPrefix(r.Name, wire.SubjectInstance+"/"); ofID || table == tableid.Jobs {
+			if id, ofID := strings.CutPrefix(r.Name, wire.SubjectInstance+"/"); ofID || table == tables.Jobs {
 				ids = append(ids, core.Identity{NS: r.NS, ID: id})
 			}
 		}
@@ -86,17 +86,17 @@ func JobIDs(view View) (ids []core.Identity) {
 func Declare(ns string, set []wire.Expectation, deleted []wire.Subject) *registry.WriteIncidents {
 	c := &registry.WriteIncidents{Limit: MaxExpectations, LimitPerNS: MaxExpectationsPerNS}
 	for _, s := range deleted {
-		c.Records = append(c.Records, newRecord(tableid.Expectations, ns, expectationName(s), nil))
+		c.Records = append(c.Records, newRecord(tables.Expectations, ns, expectationName(s), nil))
 	}
 	for _, x := range set {
 		x.NS = ns
-		c.Records = append(c.Records, newRecord(tableid.Expectations, ns, expectationName(x.Subject), x))
+		c.Records = append(c.Records, newRecord(tables.Expectations, ns, expectationName(x.Subject), x))
 	}
 	return c
 }
 
 // SilenceKey returns the same value for silences that replace each other.
-func SilenceKey(s wire.Silence) registry.IncidentKey {
+func SilenceKey(s wire.Silence) tables.Key {
 	if s.Match == wire.MatchAny && lockname.IsFreeText(s.Name) {
 		s.Name = lockname.Key(s.Name)
 	}
@@ -110,7 +110,7 @@ func SilenceKey(s wire.Silence) registry.IncidentKey {
 	if s.SparesCluster {
 		name += "\nspares cluster"
 	}
-	return registry.IncidentKey{Table: tableid.Silences, NS: s.NS, Name: name}
+	return tables.Key{Table: tables.Silences, NS: s.NS, Name: name}
 }
 
 // HasSilence reports whether the snapshot has a silence with the same SilenceKey.
@@ -125,7 +125,7 @@ func Silence(s wire.Silence, deleted ...wire.Silence) *registry.WriteIncidents {
 	for _, old := range deleted {
 		c.Records = append(c.Records, record{Key: SilenceKey(old)})
 	}
-	c.Records = append(c.Records, newRecord(tableid.Silences, s.NS, SilenceKey(s).Name, s))
+	c.Records = append(c.Records, newRecord(tables.Silences, s.NS, SilenceKey(s).Name, s))
 	return c
 }
 
@@ -137,7 +137,7 @@ func (s *Snapshot) Unsilence(list []wire.Silence, resumeAt wire.Time) *registry.
 		r := record{Key: SilenceKey(silence)}
 		if i := slices.IndexFunc(s.silences, func(e entry[wire.Silence]) bool { return e.Key == r.Key }); i >= 0 && silence.Schedule != "" && resumeAt != 0 {
 			silence.From, silence.Until = resumeAt, resumeAt
-			c.If, r = append(c.If, s.silences[i].record), newRecord(tableid.Silences, r.NS, r.Name, silence)
+			c.If, r = append(c.If, s.silences[i].record), newRecord(tables.Silences, r.NS, r.Name, silence)
 		}
 		c.Records = append(c.Records, r)
 	}
@@ -148,9 +148,9 @@ func (s *Snapshot) Unsilence(list []wire.Silence, resumeAt wire.Time) *registry.
 // the limits of silences.
 func KeepDrain(ns, id string, d *wire.Drain) *registry.WriteIncidents {
 	if d == nil {
-		return &registry.WriteIncidents{Records: []record{newRecord(tableid.Drains, ns, id, nil)}}
+		return &registry.WriteIncidents{Records: []record{newRecord(tables.Drains, ns, id, nil)}}
 	}
-	return &registry.WriteIncidents{Records: []record{newRecord(tableid.Drains, ns, id, d)}, Limit: MaxSilences, LimitPerNS: MaxSilencesPerNS}
+	return &registry.WriteIncidents{Records: []record{newRecord(tables.Drains, ns, id, d)}, Limit: MaxSilences, LimitPerNS: MaxSilencesPerNS}
 }
 
 // dismissal covers only the failures that its author could see.
@@ -164,7 +164,7 @@ type dismissal struct {
 func Dismiss(d wire.Dismissal, open ...*incident.Incident) *registry.WriteIncidents {
 	c := new(registry.WriteIncidents)
 	for _, in := range open {
-		c.Records = append(c.Records, newRecord(tableid.Dismissals, "", idName(in.ID), dismissal{d, in.Memo.Count}))
+		c.Records = append(c.Records, newRecord(tables.Dismissals, "", idName(in.ID), dismissal{d, in.Memo.Count}))
 	}
 	return c
 }
@@ -176,24 +176,24 @@ func (s *Snapshot) SetReceiver(name string, state json.RawMessage) *registry.Wri
 }
 
 func setReceiver(name string, old, state json.RawMessage) *registry.WriteIncidents {
-	key := newRecord(tableid.Receivers, "", name, nil).Key
+	key := newRecord(tables.Receivers, "", name, nil).Key
 	return &registry.WriteIncidents{If: []record{{Key: key, Value: string(old)}}, Records: []record{{Key: key, Value: string(state)}}}
 }
 
 // Commit returns the command that records a step after the snapshot. It is refused with Superseded if
 // the cursor has changed since, so a former leader cannot write into the work of its successor.
 func (s *Snapshot) Commit(r incident.Result, next Cursor) *registry.WriteIncidents {
-	cursor := newRecord(tableid.Cursor, "", "cursor", next)
+	cursor := newRecord(tables.Cursor, "", "cursor", next)
 	c := &registry.WriteIncidents{If: []record{{Key: cursor.Key, Value: s.rawCursor}}, Records: []record{cursor}}
 	for _, in := range r.Changed {
 		if in.IsOpen() {
-			c.Records = append(c.Records, newRecord(tableid.OpenIncidents, "", idName(in.ID), in))
+			c.Records = append(c.Records, newRecord(tables.OpenIncidents, "", idName(in.ID), in))
 		} else {
-			c.Records = append(c.Records, newRecord(tableid.OpenIncidents, "", idName(in.ID), nil), newRecord(tableid.History, "", idName(in.ID), in))
+			c.Records = append(c.Records, newRecord(tables.OpenIncidents, "", idName(in.ID), nil), newRecord(tables.History, "", idName(in.ID), in))
 		}
 	}
 	for _, id := range r.Dropped {
-		c.Records = append(c.Records, newRecord(tableid.OpenIncidents, "", idName(id), nil))
+		c.Records = append(c.Records, newRecord(tables.OpenIncidents, "", idName(id), nil))
 	}
 	return c
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/sorting"
-	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 // View calls its argument with a locked replica.
@@ -114,7 +114,7 @@ type table[T any] struct {
 
 func (t *table[T]) read(r *registry.Replica, number uint8) {
 	known := t.version
-	t.version, t.raw = r.IncidentTable(number, known)
+	t.version, t.raw = r.Tables().ListIfChanged(number, known)
 	t.changed = t.version != known
 }
 
@@ -123,7 +123,7 @@ func (t *table[T]) decode(compare func(a, b entry[T]) int) bool {
 	if !t.changed {
 		return false
 	}
-	old := make(map[registry.IncidentKey]*entry[T], len(t.entries))
+	old := make(map[tables.Key]*entry[T], len(t.entries))
 	for i := range t.entries {
 		old[t.entries[i].Key] = &t.entries[i]
 	}
@@ -160,8 +160,8 @@ type Reader struct {
 	tables interface{ snapshot() *Snapshot }
 }
 
-// tables has what a Reader has decoded so far.
-type tables struct {
+// decodedTables has what a Reader has decoded so far.
+type decodedTables struct {
 	view          View
 	last          *Snapshot
 	cursor        table[Cursor]
@@ -176,7 +176,7 @@ type tables struct {
 
 // NewReader returns a reader of a replica.
 func NewReader(view View) *Reader {
-	return &Reader{tables: &tables{view: view, last: new(Snapshot)}}
+	return &Reader{tables: &decodedTables{view: view, last: new(Snapshot)}}
 }
 
 // Read returns the current records. It returns the same snapshot, and a snapshot has the same
@@ -187,19 +187,19 @@ func (d *Reader) Read() *Snapshot {
 	return d.tables.snapshot()
 }
 
-func (d *tables) snapshot() *Snapshot {
+func (d *decodedTables) snapshot() *Snapshot {
 	var mark registry.CensusMark
 	d.view(func(r *registry.Replica, _ time.Duration) {
 		mark = r.CensusMark()
-		d.cursor.read(r, tableid.Cursor)
-		d.open.read(r, tableid.OpenIncidents)
-		d.history.read(r, tableid.History)
-		d.dismissals.read(r, tableid.Dismissals)
-		d.expectations.read(r, tableid.Expectations)
-		d.silences.read(r, tableid.Silences)
-		d.startups.read(r, tableid.Startups)
-		d.receivers.read(r, tableid.Receivers)
-		d.coverage.read(r, tableid.Coverage)
+		d.cursor.read(r, tables.Cursor)
+		d.open.read(r, tables.OpenIncidents)
+		d.history.read(r, tables.History)
+		d.dismissals.read(r, tables.Dismissals)
+		d.expectations.read(r, tables.Expectations)
+		d.silences.read(r, tables.Silences)
+		d.startups.read(r, tables.Startups)
+		d.receivers.read(r, tables.Receivers)
+		d.coverage.read(r, tables.Coverage)
 	})
 	if d.cursor.changed || d.open.changed || d.history.changed || d.dismissals.changed || d.coverage.changed ||
 		d.expectations.changed || d.silences.changed || d.startups.changed || d.receivers.changed || !mark.SameReplica(d.last.mark) {
@@ -209,7 +209,7 @@ func (d *tables) snapshot() *Snapshot {
 	return d.last
 }
 
-func (d *tables) update(s Snapshot) *Snapshot {
+func (d *decodedTables) update(s Snapshot) *Snapshot {
 	if d.cursor.decode(byKey) {
 		s.Replicated, s.Cursor, s.rawCursor = false, Cursor{}, ""
 		for _, e := range d.cursor.entries {

@@ -5,8 +5,8 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
-	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 // The limits of the records of stuck programs.
@@ -26,7 +26,7 @@ type Startup struct {
 
 // StartupOf returns the record of an id, or the zero value.
 func StartupOf(r *registry.Replica, ns, id string) (s Startup) {
-	_ = json.Unmarshal([]byte(r.IncidentValue(registry.IncidentKey{Table: tableid.Startups, NS: ns, Name: id})), &s) // fails if there is none
+	_ = json.Unmarshal([]byte(r.Tables().Get(tables.Key{Table: tables.Startups, NS: ns, Name: id})), &s) // fails if there is none
 	return s
 }
 
@@ -34,13 +34,13 @@ func StartupOf(r *registry.Replica, ns, id string) (s Startup) {
 func ReportStartup(r *registry.Replica, ns, id string, report wire.Startup, now int64) (_ *registry.WriteIncidents, stuck bool) {
 	s := Startup{NS: ns, ID: id, Expires: now + wire.StartupTTL.Milliseconds()}
 	switch {
-	case report.Stuck && !r.KeepsDrain(ns, id): // a drained instance may fail its check
+	case report.Stuck && !r.Tables().KeepsDrain(ns, id): // a drained instance may fail its check
 		s.Startup = report
 		s.Tags = incident.NewMember(id, "", "", report.Tags).Tags // an incident keeps no more
 	case StartupOf(r, ns, id).ID == "": // no warning to end
-		return &registry.WriteIncidents{Records: []record{newRecord(tableid.Startups, ns, id, nil)}}, false
+		return &registry.WriteIncidents{Records: []record{newRecord(tables.Startups, ns, id, nil)}}, false
 	default:
 		s.Passed, s.Drained = report.Passed, report.Stuck
 	}
-	return &registry.WriteIncidents{Records: []record{newRecord(tableid.Startups, ns, id, s)}, Limit: maxStartups, LimitPerNS: maxStartupsPerNS}, s.Stuck
+	return &registry.WriteIncidents{Records: []record{newRecord(tables.Startups, ns, id, s)}, Limit: maxStartups, LimitPerNS: maxStartupsPerNS}, s.Stuck
 }

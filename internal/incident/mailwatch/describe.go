@@ -10,6 +10,8 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -116,38 +118,38 @@ func (w Watcher) describeMessage(f *fault) string {
 
 // readFrom returns the From of a message. It is "" if the message has ended since the scan, or cannot be read: the
 // warning must not depend on that.
-func (w Watcher) readFrom(m *registry.Message) string {
+func (w Watcher) readFrom(m *mail.Message) string {
 	record, found, err := w.Record(record.KindBody, m.Key[:])
 	if err != nil || !found {
 		return ""
 	}
 
-	body, _ := registry.DecodeBody(record) // empty after an error
+	body, _ := mail.DecodeBody(record) // empty after an error
 	return body.From
 }
 
 // readReason is readFrom for the reason of the last nack.
-func (w Watcher) readReason(m *registry.Message) string {
+func (w Watcher) readReason(m *mail.Message) string {
 	key := m.ReasonKey()
 	record, found, err := w.Record(record.KindReason, key[:])
 	if err != nil || !found {
 		return ""
 	}
 
-	reason, _ := registry.DecodeReason(record) // empty after an error
+	reason, _ := mail.DecodeReason(record) // empty after an error
 	return reason
 }
 
 // nameAccount names the sender to which a message is charged.
 func (w Watcher) nameAccount(account string) string {
-	id, isToken := strings.CutPrefix(account, registry.SenderToken)
+	id, isToken := strings.CutPrefix(account, mail.SenderToken)
 	if !isToken {
 		_, sender, _ := strings.Cut(account, ":")
 		return cmp.Or(showName(sender), "an unnamed sender")
 	}
 
-	var token registry.Token
-	w.View(func(r *registry.Replica, _ time.Duration) { token, _ = r.Token(id) })
+	var token policy.Token
+	w.View(func(r *registry.Replica, _ time.Duration) { token, _ = r.Policy().Token(id) })
 	return "token " + showName(cmp.Or(token.Name, id))
 }
 

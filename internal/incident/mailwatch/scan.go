@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // failingForMS is how long a message may fail before that is trouble.
@@ -39,7 +40,7 @@ type mailbox struct {
 
 // fault is one kind of trouble of one mailbox. It is zero if the mailbox does not have it.
 type fault struct {
-	registry.MailFault
+	mail.Fault
 	at int64 // the cluster time at which it became trouble, or at which its latest message did
 }
 
@@ -69,7 +70,7 @@ func (b *mailbox) forgetUntil(dismissedAt int64) {
 func scan(view ledger.View) []*mailbox {
 	boxes := map[name]*mailbox{}
 
-	var troubles []registry.MailTrouble
+	var troubles []mail.Trouble
 	for position, more := 0, true; more; runtime.Gosched() { // renewals go first
 		view(func(r *registry.Replica, mono time.Duration) {
 			if r.Rules() < core.ReliableMailRules {
@@ -77,7 +78,7 @@ func scan(view ledger.View) []*mailbox {
 				return
 			}
 
-			troubles, position, more = r.ScanMailTroubles(position, mono, troubles[:0])
+			troubles, position, more = r.Mail().ScanTroubles(position, r.ClusterNow(mono), troubles[:0])
 			for i := range troubles {
 				n := name{troubles[i].NS, troubles[i].ID}
 				if boxes[n] == nil {
@@ -106,8 +107,8 @@ func newMailbox(r *registry.Replica, n name) *mailbox {
 }
 
 // add adds one entry of a scan. A device can have two.
-func (b *mailbox) add(t *registry.MailTrouble, now int64) {
-	dated := func(f registry.MailFault) fault { return fault{MailFault: f, at: max(1, now-int64(f.AgeMS))} }
+func (b *mailbox) add(t *mail.Trouble, now int64) {
+	dated := func(f mail.Fault) fault { return fault{Fault: f, at: max(1, now-int64(f.AgeMS))} }
 
 	if t.Failing.Count > 0 && t.Failing.AgeMS >= failingForMS {
 		b.failing = dated(t.Failing)

@@ -154,7 +154,7 @@ type Mail struct {
 	Messages     int           // messages that may wait in one mailbox
 	Bytes        int64         // size of the bodies that may wait in one mailbox
 	TotalBytes   int64         // size of the bodies in all mailboxes
-	MaxAttempts  int           // nacks after which a message becomes a dead letter; see registry.MailLimits
+	MaxAttempts  int           // nacks after which a message becomes a dead letter; see mail.Limits
 	TombstoneAge time.Duration // how long the id of an ended message is remembered
 	Tombstones   int           // ids of ended messages that one mailbox remembers
 	Dead         int           // dead letters of people and rooms that one mailbox keeps

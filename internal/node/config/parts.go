@@ -8,6 +8,8 @@ import (
 	"github.com/rollcall/rollcall/api/dns"
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // These methods translate the settings for the parts of a node.
@@ -35,7 +37,7 @@ func (c *Config) Retention() registry.Retention {
 		EventMS:        uint64(c.EventAge.Milliseconds()),
 		EventMax:       uint32(c.EventMax),
 		EventBytes:     uint64(c.EventBytes),
-		Mail: registry.MailLimits{
+		Mail: mail.Limits{
 			Messages:    uint32(m.Messages),
 			Bytes:       uint64(m.Bytes),
 			TotalBytes:  uint64(m.TotalBytes),
@@ -53,11 +55,11 @@ func (c *Config) Retention() registry.Retention {
 func (c *Config) OwnerMailLimit() uint64 {
 	switch {
 	case c.Owners.MailBytes != 0:
-		return uint64(c.Owners.MailBytes) // -1 becomes registry.NoOwnerMailLimit
+		return uint64(c.Owners.MailBytes) // -1 becomes mail.NoOwnerLimit
 	case c.Quotas.MailBytes != 0:
-		return min(registry.DefaultOwnerMail, (uint64(c.Quotas.MailBytes)+3)/4) // rounded up, since 0 means the default
+		return min(policy.DefaultOwnerMail, (uint64(c.Quotas.MailBytes)+3)/4) // rounded up, since 0 means the default
 	}
-	return registry.DefaultOwnerMail
+	return policy.DefaultOwnerMail
 }
 
 // APILimits returns the limits of the HTTP API.

@@ -4,11 +4,12 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/policy"
 )
 
 // Quotas are the limits that a leader puts in force.
 type Quotas struct {
-	PerNamespace registry.Quotas
+	PerNamespace policy.Quotas
 	Namespaces   uint32 // see registry.LimitNamespaces
 	OwnerMail    uint64 // see registry.LimitOwnerMail
 }
@@ -18,13 +19,13 @@ type Quotas struct {
 func (l *Loop) nextQuotas() (commands []registry.Command) {
 	want := l.cfg.Quotas.PerNamespace
 	l.cfg.Store.View(func(r *registry.Replica, _ time.Duration) {
-		if r.Quotas() != want {
+		if r.Policy().Quotas() != want {
 			commands = append(commands, &registry.SetQuotas{Quotas: want})
 		}
-		if limit := l.cfg.Quotas.Namespaces; r.MaxNamespaces() != limit {
+		if limit := l.cfg.Quotas.Namespaces; r.Policy().MaxNamespaces() != limit {
 			commands = append(commands, &registry.LimitNamespaces{Max: limit})
 		}
-		if limit := l.cfg.Quotas.OwnerMail; r.OwnerMailLimit() != limit {
+		if limit := l.cfg.Quotas.OwnerMail; r.Policy().OwnerMailLimit() != limit {
 			commands = append(commands, &registry.LimitOwnerMail{Bytes: limit})
 		}
 	})

@@ -43,7 +43,7 @@ func (t *Tracker) Fit(ctx context.Context, log Proposer, configured registry.Ret
 // has reached half of some capacity.
 func (t *Tracker) nextRetention(configured registry.Retention) (change *registry.Serve, isTight bool) {
 	var tombstoneWeight uint64
-	s := t.readState(func(r *registry.Replica) { tombstoneWeight = r.TombstoneBytes() })
+	s := t.readState(func(r *registry.Replica) { tombstoneWeight = r.Mail().TombstoneBytes() })
 	budgets := t.voterBudgets(s)
 	limits := fitHistory(budgets, s)
 

@@ -11,7 +11,7 @@ import (
 // in force. oldestIncident is the age of the oldest ended incident.
 func (t *Tracker) Reach(configured registry.Retention, oldestIncident time.Duration) []wire.Reach {
 	var tombstoneWeight uint64
-	s := t.readState(func(r *registry.Replica) { tombstoneWeight = r.TombstoneBytes() })
+	s := t.readState(func(r *registry.Replica) { tombstoneWeight = r.Mail().TombstoneBytes() })
 	capacity := tombstoneCapacity(t.voterBudgets(s), s, tombstoneWeight)
 
 	var reach registry.HistoryReach

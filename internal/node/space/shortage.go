@@ -10,7 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/advice"
 	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/internal/memory"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 const (
@@ -57,7 +57,7 @@ func (t *Tracker) Shortages() []wire.Shortage {
 }
 
 // updateShortages assesses the budgets and the limit mail-bytes.
-func (t *Tracker) updateShortages(budgets []voterBudget, s *state, mail registry.MailTotals) {
+func (t *Tracker) updateShortages(budgets []voterBudget, s *state, mail mail.Totals) {
 	all := &t.shortages
 	all.mu.Lock()
 	defer all.mu.Unlock()

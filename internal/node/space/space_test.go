@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 const mib = 1 << 20
@@ -89,7 +90,7 @@ func TestShortageWarnsEarlyAndDoesNotFlap(t *testing.T) {
 		want string // Refuses
 	}{{70, none}, {74, ""}, {72, ""}, {60, none}, {94, wire.RefusesMail}, {92, wire.RefusesMail}, {85, ""}, {92, ""}} {
 		s := &state{Usage: registry.Usage{Mail: core.Footprint{Disk: step.mail * mib}, Events: listOf(20 * mib)}}
-		tracker.updateShortages(diskOf(100*mib), s, registry.MailTotals{LimitBytes: 4096 * mib})
+		tracker.updateShortages(diskOf(100*mib), s, mail.Totals{LimitBytes: 4096 * mib})
 
 		got := none
 		if list := tracker.Shortages(); len(list) > 0 {

@@ -21,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // Config configures a Tracker. All fields but Memory are required.
@@ -76,8 +77,8 @@ func (t *Tracker) Admit(cmd registry.Command) (reserved core.Footprint, err erro
 // CheckVoters compares the state with the budgets, and reports whether a leader refuses commands that
 // make it grow. Every node calls it several times per second.
 func (t *Tracker) CheckVoters(leading bool) (low bool) {
-	var mail registry.MailTotals
-	s := t.readState(func(r *registry.Replica) { mail = r.MailTotals() })
+	var mail mail.Totals
+	s := t.readState(func(r *registry.Replica) { mail = r.Mail().Totals() })
 	t.memory.note(s.estimate(inMemory).total())
 	budgets := t.voterBudgets(s)
 

@@ -3,7 +3,7 @@ package statedb
 import (
 	"testing"
 
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -13,7 +13,7 @@ func TestTransactionEndsAtItsLimitOfPlaces(t *testing.T) {
 		c := new(Capture)
 		offset++
 		for i := range byte(10) {
-			key := registry.BodyKey{7: first + i, 15: offset}
+			key := mail.BodyKey{7: first + i, 15: offset}
 			c.Add(record.KindMessage, key[:], nil)
 		}
 		return c

@@ -64,7 +64,7 @@ func (n *Node) Rows(q registry.Query) (rows []registry.Row) {
 func (n *Node) View(f func(*registry.Replica, time.Duration)) { n.Store.View(f) }
 
 func (n *Node) Record(kind record.Kind, key []byte) ([]byte, bool, error) {
-	record, known := n.Replica.Record(kind, key)
+	record, known := n.Replica.Mail().Unflushed(kind, key)
 	return record, known, nil
 }
 

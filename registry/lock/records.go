@@ -1,0 +1,116 @@
+package lock
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/record"
+)
+
+// A lock has no record. The record of a contender's lease ends with its limit, and a blocked
+// slot has a record of KindMeta, whose key is blockedPrefix and the epoch.
+const blockedPrefix = "blocked"
+
+func blockedKey(epoch uint64) []byte {
+	return binary.BigEndian.AppendUint64([]byte(blockedPrefix), epoch)
+}
+
+func (b *BlockedSlot) record() []byte {
+	dst := record.AppendString(record.AppendString([]byte{record.Version}, b.NS), b.ID)
+	return record.AppendUvarints(dst, b.Epoch, uint64(b.limit), b.Until)
+}
+
+func (b *BlockedSlot) digest() uint64 { return digest.MixString(digest.SeedB, string(b.record())) }
+
+func (t *Table) noteBlocked(b *BlockedSlot) {
+	t.unflushed[b.Epoch] = b
+	t.unflushedBytes += len(b.NS) + len(b.ID) + record.Overhead
+}
+
+func (t *Table) noteFreed(b *BlockedSlot) {
+	if !b.stored {
+		delete(t.unflushed, b.Epoch)
+		return
+	}
+	t.unflushed[b.Epoch] = nil
+	t.unflushedBytes += record.Overhead
+}
+
+// FlushSize returns about how many bytes Flush would write.
+func (t *Table) FlushSize() int { return t.unflushedBytes }
+
+// Flush writes the blocked slots that changed since the last Flush.
+func (t *Table) Flush(w *record.Writer) {
+	for epoch, b := range t.unflushed {
+		var value []byte
+		if b != nil {
+			value, b.stored = b.record(), true
+		}
+		w.Put(record.KindMeta, blockedKey(epoch), value)
+	}
+	t.unflushed, t.unflushedBytes = make(map[uint64]*BlockedSlot), 0
+}
+
+// AppendLimit appends the end of a lease's record: its limit, if it is a contender.
+func (t *Table) AppendLimit(dst []byte, epoch uint64) []byte {
+	if c := t.contenders[epoch]; c != nil {
+		dst = binary.AppendUvarint(dst, uint64(c.limit))
+	}
+	return dst
+}
+
+// ReadLimit reads the limit of a contender or a blocked slot.
+func ReadLimit(r *record.Reader) uint32 {
+	limit := r.Uvarint32()
+	if limit == 0 || limit > MaxLimit {
+		r.Fail()
+	}
+	return limit
+}
+
+// LoadContender notes that the record of a lease has a limit.
+func (t *Table) LoadContender(epoch uint64, limit uint32) {
+	t.loaded = append(t.loaded, &Contender{Epoch: epoch, limit: limit})
+}
+
+// Load adds a record of KindMeta, or returns false if it is not a blocked slot's. r is past the version byte.
+func (t *Table) Load(key string, r record.Reader) (bool, error) {
+	if !strings.HasPrefix(key, blockedPrefix) {
+		return false, nil
+	}
+	b := &BlockedSlot{Identity: core.Identity{NS: r.Text(), ID: r.Text()}, Epoch: r.Uvarint(), limit: ReadLimit(&r), Until: r.Uvarint(), stored: true}
+	if err := r.Err(); err != nil {
+		return true, err
+	}
+	if key != string(blockedKey(b.Epoch)) || t.blocked.Has(b) {
+		return true, record.ErrInconsistent
+	}
+	t.block(b)
+	return true, nil
+}
+
+// Loaded ends a load: it rebuilds the queues, and calls mark with the epoch of each contender.
+// Call it after lease.Table.Loaded.
+func (t *Table) Loaded(mark func(epoch uint64)) error {
+	if t.core.Rules < core.LockRules && len(t.loaded)+t.blocked.Len() > 0 {
+		return fmt.Errorf("locks at rules level %d: %w", t.core.Rules, record.ErrInconsistent)
+	}
+	slices.SortFunc(t.loaded, func(a, b *Contender) int { return cmp.Compare(a.Epoch, b.Epoch) })
+	for _, c := range t.loaded {
+		live := t.leases.Live(c.Epoch)
+		c.lock = t.Find(t.leases.Group(live.Group).NS(), Name(live.ID()))
+		mark(c.Epoch)
+		t.enqueue(c)
+	}
+	t.byName.Ascend(func(l *Lock) bool {
+		l.promote()
+		return true
+	})
+	t.loaded = nil
+	return nil
+}

@@ -1,0 +1,243 @@
+// Package tables is the topic of the registry that stores numbered tables of records: incidents,
+// expectations, silences, jobs, kept drains and more. Package ledger gives them keys and values.
+//
+// The store does not read the values: their meaning and their limits are the writer's, so both can change
+// without a new rules level. None of its changes takes a revision.
+package tables
+
+import (
+	"encoding/binary"
+	"fmt"
+	"strings"
+
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/record"
+)
+
+// Key identifies a record.
+type Key struct {
+	Table    uint8 // one of the numbers of this package
+	NS, Name string
+}
+
+// Record is a key with its value. An empty value means that there is no such record.
+type Record struct {
+	Key
+	Value string
+}
+
+// prefix begins the keys of the persisted records, which are of record.KindMeta.
+const prefix = "incident"
+
+func (k Key) encode() []byte {
+	return append(record.AppendString(append([]byte(prefix), k.Table), k.NS), k.Name...)
+}
+
+func (r Record) digest() uint64 {
+	return digest.MixString(digest.MixString(digest.MixString(uint64(r.Table)+1, r.NS), r.Name), r.Value)
+}
+
+// Reader reads the tables of a Store. Its methods may run concurrently.
+type Reader struct {
+	core   *core.State
+	tables map[uint8]*table
+	count  uint64 // of all records
+	values int    // bytes of all values
+}
+
+// Store is the state of the topic, and a core.Topic.
+type Store struct {
+	Reader
+	stored uint64 // during a load: how many records there must be
+
+	unflushed map[Key]bool // true if the record existed before its first change
+	bytes     int
+}
+
+type table struct {
+	values map[Key]string
+	perNS  map[string]uint32
+	sum    uint64 // of the hashes of its records
+	bytes  int    // of its values
+}
+
+// New returns an empty store.
+func New(shared *core.State) *Store {
+	return &Store{Reader: Reader{core: shared, tables: map[uint8]*table{}}, unflushed: map[Key]bool{}}
+}
+
+// Get returns the value of a key.
+func (r *Reader) Get(k Key) string {
+	if t := r.tables[k.Table]; t != nil {
+		return t.values[k]
+	}
+	return ""
+}
+
+// Version returns a hash of a table's records.
+func (r *Reader) Version(number uint8) uint64 {
+	if t := r.tables[number]; t != nil {
+		return t.sum
+	}
+	return 0
+}
+
+// Size returns the number of all records, and the bytes of their values.
+func (r *Reader) Size() (count, bytes int) { return int(r.count), r.values }
+
+// SizeOf is Size for one table.
+func (r *Reader) SizeOf(number uint8) (count, bytes int) {
+	if t := r.tables[number]; t != nil {
+		return len(t.values), t.bytes
+	}
+	return 0, 0
+}
+
+// List returns the records of a table in no particular order.
+func (r *Reader) List(number uint8) (list []Record) {
+	if t := r.tables[number]; t != nil {
+		list = make([]Record, 0, len(t.values))
+		for k, v := range t.values {
+			list = append(list, Record{k, v})
+		}
+	}
+	return list
+}
+
+// Fits reports whether putting some records, whose keys must differ, lets no table grow beyond a
+// limit, or beyond another for one namespace. Deletions make up for additions.
+func (s *Store) Fits(records []Record, limit, limitPerNS uint32) bool {
+	all, perNS := map[uint8]int{}, map[Key]int{}
+	for _, r := range records {
+		growth := min(1, len(r.Value)) - min(1, len(s.Get(r.Key)))
+		all[r.Table] += growth
+		perNS[Key{Table: r.Table, NS: r.NS}] += growth
+	}
+	for k, growth := range perNS { // in any order, since the result is the same
+		var has, nsHas int
+		if t := s.tables[k.Table]; t != nil {
+			has, nsHas = len(t.values), int(t.perNS[k.NS])
+		}
+		if all[k.Table] > 0 && has+all[k.Table] > int(limit) || growth > 0 && nsHas+growth > int(limitPerNS) {
+			return false
+		}
+	}
+	return true
+}
+
+// Put sets or deletes a record.
+func (s *Store) Put(r Record) {
+	if _, noted := s.unflushed[r.Key]; !noted {
+		s.unflushed[r.Key] = s.Get(r.Key) != ""
+	}
+	s.bytes += record.Overhead + len(r.NS) + len(r.Name) + len(r.Value)
+	s.core.Sum += s.set(r)
+}
+
+// set returns the change of the digest.
+func (s *Store) set(r Record) uint64 {
+	t := s.tables[r.Table]
+	if t == nil {
+		t = &table{values: map[Key]string{}, perNS: map[string]uint32{}}
+		s.tables[r.Table] = t
+	}
+	growth := len(r.Value) - len(t.values[r.Key])
+	t.bytes += growth
+	s.values += growth
+
+	before := t.sum
+	if old := t.values[r.Key]; old != "" {
+		delete(t.values, r.Key)
+		if t.perNS[r.NS]--; t.perNS[r.NS] == 0 {
+			delete(t.perNS, r.NS)
+		}
+		t.sum, s.count = t.sum-Record{r.Key, old}.digest(), s.count-1
+	}
+	if r.Value != "" {
+		t.perNS[r.NS]++
+		t.values[r.Key], t.sum, s.count = r.Value, t.sum+r.digest(), s.count+1
+	}
+	return t.sum - before
+}
+
+// DropRestedHolds does nothing: the leader deletes old records.
+func (*Store) EndEntry(uint64) {}
+
+// Overdue returns false.
+func (*Store) Overdue(uint64) bool { return false }
+
+// Restored does nothing: the records of a backup agree with its leases.
+func (*Store) Restored() {}
+
+// Flush writes the records that changed.
+func (s *Store) Flush(w *record.Writer) {
+	for k, stored := range s.unflushed {
+		if v := s.Get(k); v != "" {
+			w.Put(record.KindMeta, k.encode(), append([]byte{record.Version}, v...))
+		} else if stored {
+			w.Put(record.KindMeta, k.encode(), nil)
+		}
+	}
+	if s.bytes > 0 {
+		s.unflushed, s.bytes = map[Key]bool{}, 0
+	}
+}
+
+// FlushSize returns about how many bytes Flush would write.
+func (s *Store) FlushSize() int { return s.bytes }
+
+// AppendMeta appends the number of records.
+func (s *Store) AppendMeta(dst []byte) []byte {
+	if s.core.Rules < core.IncidentRules {
+		return dst
+	}
+	return binary.AppendUvarint(dst, s.count)
+}
+
+// LoadMeta reads what AppendMeta has appended.
+func (s *Store) LoadMeta(r *record.Reader) {
+	if s.core.Rules >= core.IncidentRules {
+		s.stored = r.Uvarint()
+	}
+}
+
+// Load adds a record.
+func (s *Store) Load(kind record.Kind, key []byte, r record.Reader) (bool, error) {
+	if kind != record.KindMeta || !strings.HasPrefix(string(key), prefix) {
+		return false, nil
+	}
+	k := record.NewReader(key[len(prefix):])
+	loaded := Record{Key{Table: k.Byte(), NS: k.Text(), Name: string(k.Rest())}, string(r.Rest())}
+	if k.Failed() || loaded.Value == "" || s.Get(loaded.Key) != "" {
+		return true, record.ErrInconsistent
+	}
+	s.set(loaded)
+	return true, nil
+}
+
+// Loaded checks that no record is missing.
+func (s *Store) Loaded() error {
+	if s.count != s.stored {
+		return fmt.Errorf("found %d records about incidents, expected %d: %w", s.count, s.stored, record.ErrInconsistent)
+	}
+	return nil
+}
+
+// Digest computes the sum of the hashes of all records.
+func (s *Store) Digest() (sum uint64) {
+	for _, t := range s.tables {
+		for k, v := range t.values {
+			sum += Record{k, v}.digest()
+		}
+	}
+	return sum
+}
+
+// ListIfChanged returns a hash of the records of a table, and unless that is known, the records.
+func (r *Reader) ListIfChanged(table uint8, known uint64) (version uint64, records []Record) {
+	if version = r.Version(table); version != known {
+		records = r.List(table)
+	}
+	return version, records
+}
