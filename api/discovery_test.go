@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -119,7 +120,7 @@ func TestTargetsFollowTheirLeases(t *testing.T) {
 		c.do("PATCH", "/v1/leases/"+id, fmt.Sprintf(`{"epoch":%d,"state":"draining"}`, g.Epoch)).is(200)
 	}
 	c.expectTraefik("", "web http://a:80 http://b:80")
-	n.do(&registry.Hold{Term: 1, NS: "default", Service: "web", Reason: "1 of 2", MaxMS: 1000, Burials: []registry.Burial{{Epoch: b.Epoch}}})
+	n.do(&registry.Hold{Term: 1, NS: "default", Service: "web", Reason: "1 of 2", MaxMS: 1000, Expirations: []expiry.Expiration{{Epoch: b.Epoch}}})
 	c.expectTraefik("", "web http://a:80")
 	c.expectTraefik("?state=alive,held", "web http://a:80 http://b:80")
 	drain("a", a)
@@ -222,7 +223,7 @@ func TestAHoldDoesNotBringADrainedServerBackToTraefik(t *testing.T) {
 	n, c := newServer(t)
 	a := c.register("a", webAt("a"))
 	c.do("PATCH", "/v1/leases/a", fmt.Sprintf(`{"epoch":%d,"state":"draining"}`, a.Epoch)).is(200)
-	n.do(&registry.Hold{Term: 1, NS: "default", Service: "web", Reason: "1 of 1", MaxMS: 1000, Burials: []registry.Burial{{Epoch: a.Epoch}}})
+	n.do(&registry.Hold{Term: 1, NS: "default", Service: "web", Reason: "1 of 1", MaxMS: 1000, Expirations: []expiry.Expiration{{Epoch: a.Epoch}}})
 	c.expectTargets("?state=held", "a:80")
 	c.expectTraefik("", "web")
 }

@@ -92,7 +92,7 @@ func newNode() *node {
 		panic(err)
 	}
 	n.hub, n.Applied, n.Mono = hub, hub.Publish, func() time.Duration { return n.mono }
-	n.Replica.Lead(1)
+	n.Replica.Expiry().Lead(1)
 	n.apply(&registry.Serve{Term: 1, ClusterID: "c1"})
 	return n
 }
@@ -118,8 +118,8 @@ func (n *node) advance(d time.Duration) {
 	const tick = 20 * time.Millisecond
 	for end := n.mono + d; n.mono < end; {
 		n.mono += tick
-		n.Replica.Tick(n.mono)
-		if due, _ := n.Replica.Due(n.mono, 100, n.Replica.Suspects(n.mono, 100)); due != nil {
+		n.Replica.Expiry().Tick(n.mono)
+		if due, _ := n.Replica.Decide(n.mono, 100, n.Replica.Expiry().ListOverdue(n.mono, 100)); due != nil {
 			n.apply(due)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -58,7 +59,7 @@ func (s stage) put(id, state string) {
 	case "evicted":
 		s.apply(&registry.Evict{NS: "default", ID: id})
 	case "expired":
-		s.apply(&registry.Expire{Term: 1, Burials: []registry.Burial{{Epoch: epoch}}})
+		s.apply(&registry.Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: epoch}}})
 	case "held":
 		s.holdLeases(epoch)
 	case "critical":

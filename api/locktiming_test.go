@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/sdk/private"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // These tests run the SDK against the API and the registry in virtual time, with a TTL of 10 s.
@@ -21,14 +22,14 @@ import (
 // keepTime ticks the node and its cluster time until the test ends.
 func (n *node) keepTime(t *testing.T) {
 	go func() {
-		for ticker := time.NewTicker(registry.TickEvery); t.Context().Err() == nil; {
+		for ticker := time.NewTicker(expiry.TickEvery); t.Context().Err() == nil; {
 			select {
 			case <-ticker.C:
 			case <-t.Context().Done():
 			}
-			n.advance(registry.TickEvery)
+			n.advance(expiry.TickEvery)
 			n.Mu.Lock()
-			n.ApplyLocked(registry.Entry{Advance: uint32(registry.TickEvery.Milliseconds())})
+			n.ApplyLocked(registry.Entry{Advance: uint32(expiry.TickEvery.Milliseconds())})
 			n.Mu.Unlock()
 		}
 	}()

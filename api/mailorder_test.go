@@ -80,7 +80,7 @@ func newServerBelowReliableMail(t *testing.T) *client {
 	n, c := newServer(t)
 	n.Mu.Lock()
 	n.Replica = registry.NewReplica("n1")
-	n.Replica.Lead(1)
+	n.Replica.Expiry().Lead(1)
 	n.apply(&registry.SetRules{Level: core.ReliableMailRules - 1}, &registry.Serve{Term: 1, ClusterID: "c1"})
 	n.Mu.Unlock()
 

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/mail"
 )
 
@@ -29,7 +30,7 @@ func (n *node) sendTo(ns, id string) (message mail.MessageID) {
 func (n *node) holdLeases(epochs ...uint64) {
 	hold := &registry.Hold{Term: 1, NS: "default", Reason: "many", MaxMS: 60_000}
 	for _, epoch := range epochs {
-		hold.Burials = append(hold.Burials, registry.Burial{Epoch: epoch})
+		hold.Expirations = append(hold.Expirations, expiry.Expiration{Epoch: epoch})
 	}
 	n.do(hold)
 }

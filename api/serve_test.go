@@ -14,9 +14,11 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 func TestNothingHere(t *testing.T) {
@@ -209,7 +211,7 @@ func TestReleaseOfTheHeld(t *testing.T) {
 	}
 	hold := &registry.Hold{Term: n.Term, NS: "default", Service: "web", Reason: "3 of 3", MaxMS: 60_000}
 	for _, g := range grants {
-		hold.Burials = append(hold.Burials, registry.Burial{Epoch: g.Epoch})
+		hold.Expirations = append(hold.Expirations, expiry.Expiration{Epoch: g.Epoch})
 	}
 	n.apply(hold)
 	if l := into[wire.Lease](c.do("GET", "/v1/leases/w0", "").is(200)); l.State != "held" || l.HeldReason != "3 of 3" {

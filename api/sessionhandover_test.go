@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 func TestAnOpenSessionShowsThatItsClientOutlivesATakeover(t *testing.T) {
@@ -34,7 +35,7 @@ func TestAnOpenSessionShowsThatItsClientOutlivesATakeover(t *testing.T) {
 				synctest.Wait()
 
 				n.View(func(r *registry.Replica, mono time.Duration) {
-					if got := r.FateOf(epoch, mono) == registry.FateAlive; got != c.wantAlive {
+					if got := r.Expiry().FateOf(epoch, mono) == expiry.FateAlive; got != c.wantAlive {
 						t.Errorf("the old holder counts as alive: got %v, want %v", got, c.wantAlive)
 					}
 				})

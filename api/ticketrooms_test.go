@@ -161,7 +161,7 @@ func TestATicketMailsNoInstanceBelowRoomRules(t *testing.T) {
 	testTickets(t, api.AccessOpen, api.Config{}, func(t *testing.T, s *ticketServer) {
 		s.node.Mu.Lock()
 		s.node.Replica = registry.NewReplica("n1")
-		s.node.Replica.Lead(1)
+		s.node.Replica.Expiry().Lead(1)
 		s.node.apply(&registry.SetRules{Level: core.RoomRules - 1}, &registry.Serve{Term: 1, ClusterID: "c1"})
 		s.node.Mu.Unlock()
 		s.addKey(s.signer)

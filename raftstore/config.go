@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 	"github.com/rollcall/rollcall/raftstore/internal/raftlogger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // Config configures a Store. A zero value stands for the default that is named at the
@@ -42,7 +43,7 @@ type Config struct {
 
 	// Protect lists the rules by which this node decides whether a silent lease may end,
 	// see registry.Replica.Protect.
-	Protect []registry.Protection
+	Protect []expiry.Protection
 
 	// OnApply is called with the outcome of each entry, in order, under the write lock
 	// of the replica. So it must neither block nor call the Store. The results contain

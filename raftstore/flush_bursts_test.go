@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -27,13 +28,13 @@ func expireInMass(t *testing.T, kept uint32, check func(*machine)) *machine {
 	for i := range 3000 {
 		grants = append(grants, grant(fmt.Sprint("lease-", i)))
 	}
-	var burials []registry.Burial
+	var burials []expiry.Expiration
 	for _, r := range m.apply(t, 2, grants...).Results {
-		burials = append(burials, registry.Burial{Epoch: r.Lease.Epoch})
+		burials = append(burials, expiry.Expiration{Epoch: r.Lease.Epoch})
 	}
 	must(t, m.flush())
 	for part := range slices.Chunk(burials, massExpiry) {
-		m.apply(t, m.applied.Load()+1, &registry.Expire{Term: 1, Burials: part})
+		m.apply(t, m.applied.Load()+1, &registry.Expire{Term: 1, Expirations: part})
 		check(m)
 	}
 	return m

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // flushSteps is how many times changes are captured from the replica for each
@@ -31,7 +32,7 @@ var errReplaying = errors.New("this node is still replaying its log")
 // adds the lock that the replica lacks.
 type machine struct {
 	node      string
-	protect   []registry.Protection
+	protect   []expiry.Protection
 	start     time.Time // origin of the monotonic clock that the replica is given
 	stateDB   *statedb.DB
 	clusterID func() string            // returns the cluster id, "" if it is not known yet
@@ -362,7 +363,7 @@ func (m *machine) snapshot(p purpose) (*statedb.Snapshot, error) {
 // newReplica returns an empty replica.
 func (m *machine) newReplica() *registry.Replica {
 	r := registry.NewReplica(m.node)
-	r.Protect(m.protect)
+	r.Expiry().Protect(m.protect)
 	return r
 }
 
@@ -421,7 +422,7 @@ func (m *machine) setReplicaLocked(r *registry.Replica, index, term uint64, onSe
 	if err := m.updateRules(r); err != nil {
 		_ = m.stopApplying(err) // it stores and reports the error
 	}
-	r.Tick(m.monotonicNow())
+	r.Expiry().Tick(m.monotonicNow())
 	m.applied.Store(index)
 	m.revision.Store(r.Revision())
 	if onSet != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/statedb"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // newMachine returns a state machine with a new state DB, without Raft.
@@ -80,7 +81,7 @@ func TestSnapshotIsOfItsIndex(t *testing.T) {
 // a restore.
 func TestRestoredReplicaIsProtected(t *testing.T) {
 	source, m := newMachine(t), newMachine(t)
-	m.protect = []registry.Protection{{NS: "default", Threshold: 0.5, MinPopulation: 2, MaxHold: time.Hour, Window: time.Minute}}
+	m.protect = []expiry.Protection{{NS: "default", Threshold: 0.5, MinPopulation: 2, MaxHold: time.Hour, Window: time.Minute}}
 	source.apply(t, 1, grant("a"), grant("b"))
 	snapshot, err := source.Snapshot()
 	must(t, err)
@@ -88,16 +89,16 @@ func TestRestoredReplicaIsProtected(t *testing.T) {
 	var stream sink
 	must(t, snapshot.Persist(&stream))
 	must(t, m.Restore(io.NopCloser(&stream)))
-	m.replica.Lead(1)
+	m.replica.Expiry().Lead(1)
 	out := m.replica.Apply(registry.Position{Index: 2, Term: 1}, &registry.Entry{
 		Proposer: "n1", Commands: []registry.Command{&registry.Serve{Term: 1, ClusterID: "c"}},
 	}, m.monotonicNow())
 	if out.Results[0].Code != core.OK {
 		t.Fatalf("serve: %+v", out.Results[0])
 	}
-	for mono, end := m.monotonicNow(), m.monotonicNow()+time.Hour; mono < end; mono += registry.TickEvery {
-		m.replica.Tick(mono)
-		bury, hold := m.replica.Due(mono, 10, m.replica.Suspects(mono, 10))
+	for mono, end := m.monotonicNow(), m.monotonicNow()+time.Hour; mono < end; mono += expiry.TickEvery {
+		m.replica.Expiry().Tick(mono)
+		bury, hold := m.replica.Decide(mono, 10, m.replica.Expiry().ListOverdue(mono, 10))
 		if bury != nil {
 			t.Fatal("buried without regard to the rules")
 		}
@@ -196,14 +197,14 @@ func TestMassExpiryPostponesFlushes(t *testing.T) {
 	for i := range massExpiry + 1 {
 		grants = append(grants, grant(fmt.Sprint("lease-", i)))
 	}
-	var burials []registry.Burial
+	var burials []expiry.Expiration
 	for _, r := range m.apply(t, 1, grants...).Results {
-		burials = append(burials, registry.Burial{Epoch: r.Lease.Epoch})
+		burials = append(burials, expiry.Expiration{Epoch: r.Lease.Epoch})
 	}
-	if m.apply(t, 2, &registry.Expire{Term: 1, Burials: burials[:1]}); m.postponesFlush() {
+	if m.apply(t, 2, &registry.Expire{Term: 1, Expirations: burials[:1]}); m.postponesFlush() {
 		t.Error("one expiry postpones the flush")
 	}
-	m.apply(t, 3, &registry.Expire{Term: 1, Burials: burials[1:]})
+	m.apply(t, 3, &registry.Expire{Term: 1, Expirations: burials[1:]})
 	if m.start = time.Now().Add(time.Hour); !m.postponesFlush() { // the clock must not matter here
 		t.Error("a mass expiry does not postpone the flush")
 	}
@@ -279,12 +280,12 @@ func TestJudgeChangesTheReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openSingle(t, t.TempDir())
 		s.WithWriteLock(func(r *registry.Replica, mono time.Duration) {
-			r.Tick(mono)
-			r.Lead(s.Term())
+			r.Expiry().Tick(mono)
+			r.Expiry().Lead(s.Term())
 		})
 		propose(t, s, &registry.Serve{Term: s.Term(), ClusterID: "c1"})
 		s.View(func(r *registry.Replica, _ time.Duration) {
-			if term, ok := r.Serving(); !ok || term != s.Term() {
+			if term, ok := r.Expiry().Serving(); !ok || term != s.Term() {
 				t.Errorf("serves %v in term %d", ok, term)
 			}
 		})

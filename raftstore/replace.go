@@ -163,6 +163,6 @@ func (m *machine) reloadAfterFailure() error {
 		m.replica = registry.NewReplica(m.node)
 		return errors.Join(written, err)
 	}
-	m.replica.Tick(m.monotonicNow())
+	m.replica.Expiry().Tick(m.monotonicNow())
 	return written
 }

@@ -21,7 +21,7 @@ func (s *Store) replay() {
 		if l.Type == raft.LogCommand || l.Type == raft.LogConfiguration {
 			m.Apply(&l)
 			m.replayed = i
-			m.replica.Tick(m.monotonicNow()) // or a long replay would count as a stall
+			m.replica.Expiry().Tick(m.monotonicNow()) // or a long replay would count as a stall
 		}
 	}
 	if _, last := s.log.Bounds(); !exact && s.log.SkipInternalEntries(m.applied.Load(), last) < last {

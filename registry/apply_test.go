@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // TestReusedIsTheSame: outcomes are correct in memory that had other outcomes before.
@@ -117,7 +119,7 @@ func TestHotPathsDoNotAllocate(t *testing.T) {
 	allocations(t, "finding the holder of an epoch", 0, func() { l.Leases().Holder(l.epochs[0]) })
 	mono := time.Duration(0)
 	allocations(t, "a tick", 0, func() {
-		mono += TickEvery
-		l.Tick(mono)
+		mono += expiry.TickEvery
+		l.Expiry().Tick(mono)
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
@@ -223,7 +224,7 @@ func BenchmarkApplyExpire(b *testing.B) {
 		grants, _ := newGrants(len(l.epochs), round)
 		for _, batch := range []int{1, 64, 2048} {
 			b.Run(fmt.Sprintf("batch=%d", batch), func(b *testing.B) {
-				var doomed []Burial
+				var doomed []expiry.Expiration
 				b.ReportAllocs()
 				for i := 0; b.Loop(); i += batch {
 					if i%round == 0 {
@@ -231,9 +232,9 @@ func BenchmarkApplyExpire(b *testing.B) {
 						doomed = l.grantSilent(grants)
 						b.StartTimer()
 					}
-					out := l.apply(&Expire{Term: 1, Burials: doomed[i%round:][:batch]})
-					if out.Results[0].Buried != batch {
-						b.Fatalf("%d of %d buried", out.Results[0].Buried, batch)
+					out := l.apply(&Expire{Term: 1, Expirations: doomed[i%round:][:batch]})
+					if out.Results[0].Affected != batch {
+						b.Fatalf("%d of %d buried", out.Results[0].Affected, batch)
 					}
 				}
 				reportPerItem(b, batch, "burial")
@@ -243,9 +244,9 @@ func BenchmarkApplyExpire(b *testing.B) {
 }
 
 // grantSilent grants leases and returns the burials that end them.
-func (l *loaded) grantSilent(grants []Command) (burials []Burial) {
+func (l *loaded) grantSilent(grants []Command) (burials []expiry.Expiration) {
 	for _, r := range l.apply(grants...).Results {
-		burials = append(burials, Burial{Epoch: r.Lease.Epoch, AgeMS: 10_100, OverdueMS: 100})
+		burials = append(burials, expiry.Expiration{Epoch: r.Lease.Epoch, AgeMS: 10_100, OverdueMS: 100})
 	}
 	l.flush()
 	return burials
@@ -293,16 +294,16 @@ func BenchmarkTick(b *testing.B) {
 	sizes(b, func(b *testing.B, l *loaded) {
 		random := rand.New(rand.NewPCG(1, 1))
 		mono := time.Duration(0)
-		l.Tick(0)
+		l.Expiry().Tick(0)
 		b.ReportAllocs()
 		for b.Loop() {
-			mono += TickEvery
-			l.deadlines.present = l.Clock(mono)
+			mono += expiry.TickEvery
+			l.Expiry().BeginEntry(mono, false)
 			for range max(1, len(l.epochs)/500) {
 				slot, _ := l.leases.FindEpoch(l.epochs[random.IntN(len(l.epochs))])
-				l.deadlines.renewLease(slot, 10_000)
+				l.expiry.Renew(slot, 10_000)
 			}
-			l.Tick(mono)
+			l.Expiry().Tick(mono)
 		}
 	})
 }

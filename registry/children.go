@@ -1,6 +1,10 @@
 package registry
 
-import "github.com/rollcall/rollcall/registry/lease"
+import (
+	"math"
+
+	"github.com/rollcall/rollcall/registry/lease"
+)
 
 // cascadeStep is how many children one entry ends, holds or releases after their parents.
 const cascadeStep = 500
@@ -30,7 +34,7 @@ func (s *State) settleChild(slot uint32) {
 		return
 	}
 	s.setLeaseState(slot, l.Resumes(), 0, EventReleased)
-	s.timer.renewLease(slot, l.TTL) // its holder gets the time to renew it, too
+	s.timer.Renew(slot, l.TTL) // its holder gets the time to renew it, too
 }
 
 // endOrphan ends a child for the cause of its parent's end. An event of the type replaced brings a
@@ -38,7 +42,7 @@ func (s *State) settleChild(slot uint32) {
 func (s *State) endOrphan(slot uint32, parent uint64) {
 	how, kind := ending{cause: lease.CauseLeft, withParent: true}, EventLeft
 	if c := s.certificates.byEpoch[parent]; c != nil && c.Cause == lease.CauseExpired {
-		how.cause, how.overdueMS, how.stallMS, kind = lease.CauseExpired, clampMS(LeaseTime(c.OverdueMS)), c.LeaderStallMS, EventExpired
+		how.cause, how.overdueMS, how.stallMS, kind = lease.CauseExpired, uint32(min(c.OverdueMS, math.MaxUint32)), c.LeaderStallMS, EventExpired
 	} else if c != nil && c.Cause == lease.CauseEvicted {
 		how.cause, how.evictedBy, kind = lease.CauseEvicted, c.EvictedBy, EventEvicted
 	} else if c != nil {
@@ -63,12 +67,4 @@ func (s *State) Cascading() bool {
 // WhyNotLive says why an epoch of an id, such as the parent of a refused Grant, is not live.
 func (s *State) WhyNotLive(ns, id string, epoch uint64) Result {
 	return s.deadEpochResult(ns, id, epoch)
-}
-
-// sharesHold reports whether a child must not expire by its own TTL, because its parent is held or
-// may be about to be.
-func (d *Deadlines) sharesHold(slot uint32, now LeaseTime) bool {
-	s := d.guard.state
-	parent, alive := s.leases.ParentOf(s.leases.At(slot))
-	return alive && (s.leases.At(slot).State == lease.Held || s.leases.At(parent).State == lease.Held || d.guard.protects(parent) && *d.deadline(parent) <= now)
 }

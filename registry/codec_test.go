@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/policy"
@@ -74,7 +75,7 @@ func drawResult(t *rapid.T) Result {
 	r := Result{
 		Code: core.Code(rapid.Byte().Draw(t, "code")), Revision: number.Draw(t, "revision"), Created: rapid.Bool().Draw(t, "created"),
 		ReplacedEpoch: number.Draw(t, "replaced"), CurrentEpoch: number.Draw(t, "epoch"), CurrentSeq: number.Draw(t, "seq"),
-		RemainingMS: rapid.Int64().Draw(t, "remaining"), Buried: rapid.IntRange(0, 1<<31).Draw(t, "buried"),
+		RemainingMS: rapid.Int64().Draw(t, "remaining"), Affected: rapid.IntRange(0, 1<<31).Draw(t, "buried"),
 	}
 	if rapid.Bool().Draw(t, "with a lease") {
 		l := rapid.Make[lease.Lease]().Draw(t, "lease")
@@ -130,8 +131,8 @@ func FuzzDecodeEntry(f *testing.F) {
 		&Grant{NS: "a", ID: "x", TTL: 500, Key: "k", Spec: lease.Spec{Tags: []string{"t"}, Meta: []lease.Pair{{Key: "k", Value: "v"}}}},
 		&Renew{Beats: Beats{}.Append(1, 1)}, &RenewNamed{"a", "x", 1, 2}, &Patch{NS: "a", ID: "x", Epoch: 1, Port: new(uint16(1))},
 		newSend(1), &Nack{NS: "ns", ID: "m", Messages: messageIDs(1)}, &Ack{NS: "ns", ID: "m", UpTo: 1}, &Requeue{"ns", "m", messageID(1)},
-		&Leave{NS: "a", ID: "x", Epoch: 1}, &Evict{NS: "a", ID: "x"}, &Expire{Term: 1, Burials: []Burial{{1, 1, 1, 1}}}, &Serve{Term: 1, ClusterID: "c"}, &Check{},
-		&Hold{Term: 1, NS: "a", Service: "web", Reason: "1 of 1", MaxMS: 1, RestMS: 1, Burials: []Burial{{1, 1, 1, 1}}}, &Release{"a", "web"},
+		&Leave{NS: "a", ID: "x", Epoch: 1}, &Evict{NS: "a", ID: "x"}, &Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: 1, Seq: 1, AgeMS: 1, OverdueMS: 1}}}, &Serve{Term: 1, ClusterID: "c"}, &Check{},
+		&Hold{Term: 1, NS: "a", Service: "web", Reason: "1 of 1", MaxMS: 1, RestMS: 1, Expirations: []expiry.Expiration{{Epoch: 1, Seq: 1, AgeMS: 1, OverdueMS: 1}}}, &Release{"a", "web"},
 		&SetRules{Level: core.TokenRules}, createToken("t", policy.AdminRole), revokeFirst(1), &SetQuotas{policy.Quotas{Leases: 1, MailBytes: 1}}, &Evict{NS: "a", ID: "x", By: "t"},
 	}}).Append(nil))
 	f.Add((&Entry{Commands: failingCommands()}).Append(nil))
@@ -325,7 +326,7 @@ func commonCommands() map[string]Command {
 	}
 	expire := &Expire{Term: 1}
 	for i := range 1000 {
-		expire.Burials = append(expire.Burials, Burial{Epoch: 1_000_000 + uint64(i), Seq: 100, AgeMS: 10_100, OverdueMS: 100})
+		expire.Expirations = append(expire.Expirations, expiry.Expiration{Epoch: 1_000_000 + uint64(i), Seq: 100, AgeMS: 10_100, OverdueMS: 100})
 	}
 	commands["expire=1000"] = expire
 	return commands

@@ -5,18 +5,19 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // stallAge lets one commit take some time, and returns the age at which it became a stall, or 0.
 func (c *tickingBench) stallAge(took time.Duration) (first time.Duration) {
-	for age := TickEvery; age <= took; age += TickEvery {
+	for age := expiry.TickEvery; age <= took; age += expiry.TickEvery {
 		c.tick()
-		if c.r.ObserveCommits(c.mono, Uncommitted{InFlight: age}) && first == 0 {
+		if c.r.Expiry().ObserveCommits(c.mono, expiry.Uncommitted{InFlight: age}) && first == 0 {
 			first = age
 		}
 	}
-	c.r.ObserveCommits(c.mono, Uncommitted{})
+	c.r.Expiry().ObserveCommits(c.mono, expiry.Uncommitted{})
 	return first
 }
 
@@ -27,12 +28,12 @@ func TestStallLimitFollowsRecentCommits(t *testing.T) {
 		took, want time.Duration
 	}{
 		{1, 380 * ms, 0},
-		{1, time.Second, StallAfter},
+		{1, time.Second, expiry.StallAfter},
 		{100, time.Second, 0},
 		{1, 8 * time.Second, 2 * time.Second},
 		{1, 12 * time.Second, maxCommitTime},
 		{301, 100 * ms, 0},
-		{1, time.Second, StallAfter},
+		{1, time.Second, expiry.StallAfter},
 	} {
 		for range step.times {
 			if got := c.stallAge(step.took); got != step.want {
@@ -48,8 +49,8 @@ func TestStallsBeforeARenewalAreNotReported(t *testing.T) {
 		if i == 2*stallsKept-100 {
 			c.hold("a", 10_000)
 		}
-		c.runFor(TickEvery)
-		c.obstructFor(TickEvery)
+		c.runFor(expiry.TickEvery)
+		c.obstructFor(expiry.TickEvery)
 	}
 	if _, x := c.runUntilDue(time.Minute); x.StallMS != 2000 {
 		t.Errorf("StallMS is %d after 100 stalls of 20 ms", x.StallMS)
@@ -61,7 +62,7 @@ func TestStallsBeforeARenewalAreNotReported(t *testing.T) {
 func TestProtectionWaitsForASlowCommit(t *testing.T) {
 	f := newFleet(t, 0, third)
 	f.stallAge(2 * time.Second)
-	f.stallAge(delayTicks * TickEvery)
+	f.stallAge(delayTicks * expiry.TickEvery)
 	f.grantLease(0, "web")
 	f.runUntilDue(2 * time.Second)
 	f.tickingBench.runFor(4 * time.Second)
@@ -72,13 +73,13 @@ func TestBacklogStallsFromOneSlowCommitToTheNext(t *testing.T) {
 	const commit, slowFor = time.Second, 5 * time.Second
 	r := NewReplica("n1")
 	for now := time.Duration(0); now < 2*slowFor; now += 20 * time.Millisecond {
-		u := Uncommitted{Backlog: true}
+		u := expiry.Uncommitted{Backlog: true}
 		if now < slowFor {
 			u.InFlight = now % commit
 		}
-		r.Tick(now)
-		stalled := r.ObserveCommits(now, u)
-		if !stalled && now >= StallAfter && now < slowFor || stalled && now > slowFor+commit {
+		r.Expiry().Tick(now)
+		stalled := r.Expiry().ObserveCommits(now, u)
+		if !stalled && now >= expiry.StallAfter && now < slowFor || stalled && now > slowFor+commit {
 			t.Fatalf("at %v: stalled %v", now, stalled)
 		}
 	}
@@ -90,19 +91,19 @@ func TestRetriedHeartbeatGivesAChildNoDeadline(t *testing.T) {
 	parent := lease.Parent{ID: "parent", Epoch: c.hold("parent", 1000)}
 	r, _ := c.applyOne(&Grant{NS: "ns", ID: "child", Spec: lease.Spec{Parent: parent}})
 	c.beat(r.Lease.Epoch, 1)
-	c.r.ObserveCommits(c.mono, Uncommitted{Oldest: time.Second})
+	c.r.Expiry().ObserveCommits(c.mono, expiry.Uncommitted{Oldest: time.Second})
 	if code := c.beat(r.Lease.Epoch, 1).Code; code != core.Duplicate {
 		t.Fatalf("the retry has the code %v, want Duplicate", code)
 	}
 	for seq := range uint64(20) {
 		c.beat(parent.Epoch, seq+1)
-		for range 500 * ms / TickEvery {
+		for range 500 * ms / expiry.TickEvery {
 			if x := c.tick(); x != nil {
-				t.Fatalf("at %v, while the parent renews, %+v is due; the child has the epoch %d", c.mono, x.Burials, r.Lease.Epoch)
+				t.Fatalf("at %v, while the parent renews, %+v is due; the child has the epoch %d", c.mono, x.Expirations, r.Lease.Epoch)
 			}
 		}
 	}
-	if _, x := c.runUntilDue(time.Minute); len(x.Burials) != 1 || x.Burials[0].Epoch != parent.Epoch {
-		t.Errorf("after the parent fell silent, %+v is due, want only its epoch %d", x.Burials, parent.Epoch)
+	if _, x := c.runUntilDue(time.Minute); len(x.Expirations) != 1 || x.Expirations[0].Epoch != parent.Epoch {
+		t.Errorf("after the parent fell silent, %+v is due, want only its epoch %d", x.Expirations, parent.Epoch)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/tables"
 )
@@ -75,7 +76,7 @@ func (c *crowdBench) runTo(at time.Duration) {
 			continue
 		}
 		c.do(due)
-		for _, b := range due.Burials {
+		for _, b := range due.Expirations {
 			c.expired[b.Epoch] = c.mono
 		}
 	}
@@ -90,7 +91,7 @@ func (c *crowdBench) changeLeader() {
 
 // loseFollower starts the script's time anew, too.
 func (c *crowdBench) loseFollower() {
-	c.r.ObserveCommits(c.mono, Uncommitted{LostFollower: true})
+	c.r.Expiry().ObserveCommits(c.mono, expiry.Uncommitted{LostFollower: true})
 	c.began = c.mono
 }
 
@@ -179,19 +180,19 @@ func TestOnlyUndeclaredDevicesWaitForACrowd(t *testing.T) {
 
 func TestCrowdCountsTowardsMassExpiryProtection(t *testing.T) {
 	c := newCrowdBench(t)
-	c.r.Protect([]Protection{{NS: "ns", Threshold: 0.3, MinPopulation: 20, MaxHold: time.Minute, Window: time.Minute}})
+	c.r.Expiry().Protect([]expiry.Protection{{NS: "ns", Threshold: 0.3, MinPopulation: 20, MaxHold: time.Minute, Window: time.Minute}})
 	c.addPeople(20, crowdTTL)
 	c.add("instance", crowdTTL, lease.Spec{Service: "web"})
 	c.changeLeader()
 
 	c.trickle(3, 6*time.Second, 0)
 
-	c.runTo(onTime - TickEvery)
-	c.mono += 2 * TickEvery
-	c.r.Tick(c.mono)
+	c.runTo(onTime - expiry.TickEvery)
+	c.mono += 2 * expiry.TickEvery
+	c.r.Expiry().Tick(c.mono)
 
 	expiry, holds := judge(c.r, c.mono, 100, c.waiting)
-	if expiry != nil || len(holds) != 1 || len(holds[0].Burials) != 18 {
+	if expiry != nil || len(holds) != 1 || len(holds[0].Expirations) != 18 {
 		t.Errorf("got expiry %+v and %d holds, want one hold of the instance and 17 devices", expiry, len(holds))
 	}
 }
@@ -200,7 +201,7 @@ func TestNobodyWaitsWithoutACrowd(t *testing.T) {
 	scripts := map[string]func(c *crowdBench){
 		"everybody returns in time": func(c *crowdBench) {
 			c.changeLeader()
-			c.trickle(5, crowdTTL/2-4*TickEvery, TickEvery)
+			c.trickle(5, crowdTTL/2-4*expiry.TickEvery, expiry.TickEvery)
 		},
 		"two phones are late": func(c *crowdBench) {
 			c.changeLeader()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -19,24 +20,24 @@ type tickingBench struct {
 // judge lists the suspects, marks those that have a waiting renewal, and returns the
 // decisions about them.
 func judge(r *Replica, mono time.Duration, limit int, waiting func(epoch, seq uint64) bool) (*Expire, []*Hold) {
-	suspects := r.Suspects(mono, limit)
+	suspects := r.Expiry().ListOverdue(mono, limit)
 	for i := range suspects {
 		s := &suspects[i]
 		s.Heard = waiting != nil && waiting(s.Epoch, s.Seq)
 	}
-	return r.Due(mono, limit, suspects)
+	return r.Decide(mono, limit, suspects)
 }
 
 // newTickingBench returns a replica that serves in term 1.
 func newTickingBench(t *testing.T) *tickingBench {
 	c := &tickingBench{bench: newBench(t)}
-	c.r.Tick(0)
+	c.r.Expiry().Tick(0)
 	c.serve()
 	return c
 }
 
 func (c *tickingBench) serve() {
-	c.r.Lead(c.at.Term)
+	c.r.Expiry().Lead(c.at.Term)
 	c.applyOne(&Serve{Term: c.at.Term, ClusterID: "c"})
 }
 
@@ -48,8 +49,8 @@ func (c *tickingBench) hold(id string, ttl uint32) uint64 {
 
 // tick lets one tick pass and returns the leases that the judge would bury.
 func (c *tickingBench) tick() *Expire {
-	c.mono += TickEvery
-	c.r.Tick(c.mono)
+	c.mono += expiry.TickEvery
+	c.r.Expiry().Tick(c.mono)
 	x, holds := judge(c.r, c.mono, 100, c.waiting)
 	if len(holds) > 0 {
 		c.t.Fatalf("at %v held: %+v", c.mono, holds[0])
@@ -60,9 +61,9 @@ func (c *tickingBench) tick() *Expire {
 // runFor ticks for some time, in which no lease may be due.
 func (c *tickingBench) runFor(d time.Duration) {
 	c.t.Helper()
-	for range d / TickEvery {
+	for range d / expiry.TickEvery {
 		if x := c.tick(); x != nil {
-			c.t.Fatalf("at %v due: %+v", c.mono, x.Burials)
+			c.t.Fatalf("at %v due: %+v", c.mono, x.Expirations)
 		}
 	}
 }
@@ -101,18 +102,18 @@ func TestSilentLeaseIsDueAfterItsTTLAndMargin(t *testing.T) {
 		whole := time.Duration(tt.ttl) * ms
 		at, x := c.runUntilDue(whole + time.Second)
 		c.checkBetween(at, whole+tt.margin, slack)
-		if x.Term != 1 || x.StallMS != 0 || len(x.Burials) != 1 || x.Burials[0].Epoch != epoch || x.Burials[0].Seq != 0 {
+		if x.Term != 1 || x.StallMS != 0 || len(x.Expirations) != 1 || x.Expirations[0].Epoch != epoch || x.Expirations[0].Seq != 0 {
 			t.Errorf("due: %+v", x)
 		}
 		late := uint32((at - whole) / ms)
-		if b := x.Burials[0]; b.AgeMS != tt.ttl+late || b.OverdueMS != late {
+		if b := x.Expirations[0]; b.AgeMS != tt.ttl+late || b.OverdueMS != late {
 			t.Errorf("age %d, overdue %d, want %d, %d", b.AgeMS, b.OverdueMS, tt.ttl+late, late)
 		}
 		r, ev := c.applyOne(x)
-		if r.Buried != 1 || ev.Type != EventExpired || ev.EndRecord.OverdueMS != uint64(late) || ev.EndRecord.Cause != lease.CauseExpired {
+		if r.Affected != 1 || ev.Type != EventExpired || ev.EndRecord.OverdueMS != uint64(late) || ev.EndRecord.Cause != lease.CauseExpired {
 			t.Errorf("burial: %+v, %+v", r, ev)
 		}
-		if c.r.deadlines.wheel.Len() != 0 {
+		if expiry.Audit(c.r.expiry).Scheduled != 0 {
 			t.Error("the buried lease is still in the wheel")
 		}
 	}
@@ -134,11 +135,11 @@ func TestRenewalMovesTheDeadlineAndARepeatedOneDoesNot(t *testing.T) {
 	}
 	at, x := c.runUntilDue(time.Second)
 	c.checkBetween(at, 1700*ms, slack)
-	if x.Burials[0].Seq != 5 {
-		t.Errorf("buried at seq %d", x.Burials[0].Seq)
+	if x.Expirations[0].Seq != 5 {
+		t.Errorf("buried at seq %d", x.Expirations[0].Seq)
 	}
 	l, _ := c.r.Leases().Get("ns", "a")
-	if got, want := c.r.Remaining(l.Slot, c.mono), int64((1600*ms-at)/ms); got != want {
+	if got, want := c.r.Expiry().Remaining(l.Slot, c.mono), int64((1600*ms-at)/ms); got != want {
 		t.Errorf("remaining %d, want %d", got, want)
 	}
 }
@@ -156,13 +157,13 @@ func TestDueIsBounded(t *testing.T) {
 	for i := range 7 {
 		c.hold(string(rune('a'+i)), 1000)
 	}
-	c.mono += TickEvery
+	c.mono += expiry.TickEvery
 	for range 60 {
-		c.mono += TickEvery
-		c.r.Tick(c.mono)
+		c.mono += expiry.TickEvery
+		c.r.Expiry().Tick(c.mono)
 	}
 	for _, want := range []int{3, 3, 1} {
-		if x, _ := judge(c.r, c.mono, 3, nil); x == nil || len(x.Burials) != want {
+		if x, _ := judge(c.r, c.mono, 3, nil); x == nil || len(x.Expirations) != want {
 			t.Fatalf("due %+v, want %d", x, want)
 		}
 	}
@@ -173,29 +174,29 @@ func TestDueIsBounded(t *testing.T) {
 
 func TestNewLeaderGivesThreeQuarters(t *testing.T) {
 	c := newTickingBench(t)
-	c.r.Depose()
+	c.r.Expiry().Depose()
 	short, long := c.hold("short", 1000), c.hold("long", 8000)
 	c.runFor(3 * time.Second) // nobody judges
 	c.at.Term = 2
-	c.r.Lead(2)
+	c.r.Expiry().Lead(2)
 	c.runFor(500 * ms) // led, but its Serve has not been applied
-	if _, ok := c.r.Serving(); ok {
+	if _, ok := c.r.Expiry().Serving(); ok {
 		t.Fatal("serves before its Serve")
 	}
 	began := c.mono
 	c.serve()
-	if term, ok := c.r.Serving(); !ok || term != 2 {
+	if term, ok := c.r.Expiry().Serving(); !ok || term != 2 {
 		t.Fatalf("serving in %d, %v", term, ok)
 	}
 	at, x := c.runUntilDue(2 * time.Second)
 	c.checkBetween(at, began+750*ms, slack)
-	if x.Burials[0].Epoch != short || x.Term != 2 {
+	if x.Expirations[0].Epoch != short || x.Term != 2 {
 		t.Fatalf("due: %+v", x)
 	}
 	c.applyOne(x)
 	at, x = c.runUntilDue(10 * time.Second)
 	c.checkBetween(at, began+6000*ms, slack) // deadline at 8.1 s has not the last word: 3.5 + 6 s has
-	if x.Burials[0].Epoch != long {
+	if x.Expirations[0].Epoch != long {
 		t.Fatalf("due: %+v", x)
 	}
 }
@@ -217,10 +218,10 @@ func TestServeOpensOnlyTheOwnOffice(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			b := newBench(t)
-			b.r.Lead(tt.led)
+			b.r.Expiry().Lead(tt.led)
 			b.node, b.at.Term = tt.proposer, tt.raft
 			b.applyOne(&Serve{Term: tt.term, ClusterID: "c"})
-			if _, ok := b.r.Serving(); ok != tt.serving {
+			if _, ok := b.r.Expiry().Serving(); ok != tt.serving {
 				t.Errorf("serving: %v", ok)
 			}
 		})
@@ -231,12 +232,12 @@ func TestStallIsNotBelieved(t *testing.T) {
 	c := newTickingBench(t)
 	c.hold("a", 1000)
 	c.runFor(900 * ms)
-	c.mono += 420*ms - TickEvery
+	c.mono += 420*ms - expiry.TickEvery
 	if x, _ := judge(c.r, c.mono, 10, nil); x != nil {
 		t.Fatal("judged before the late tick came")
 	}
-	c.mono += TickEvery
-	if stall := c.r.Tick(c.mono); stall != 400*ms {
+	c.mono += expiry.TickEvery
+	if stall := c.r.Expiry().Tick(c.mono); stall != 400*ms {
 		t.Fatalf("stall %v, want 400ms", stall)
 	}
 	end := c.mono
@@ -252,10 +253,10 @@ func TestNoBurialUntilTicksAreOnTimeAgain(t *testing.T) {
 	c.hold("a", 500)
 	c.runFor(500 * ms)
 	c.mono += time.Second
-	c.r.Tick(c.mono)
+	c.r.Expiry().Tick(c.mono)
 	for range 10 { // late ones, but no stalls
 		c.mono += 150 * ms
-		stall := c.r.Tick(c.mono)
+		stall := c.r.Expiry().Tick(c.mono)
 		if x, _ := judge(c.r, c.mono, 10, nil); stall != 0 || x != nil {
 			t.Fatal("a judge whose ticks are late judged")
 		}
@@ -279,7 +280,7 @@ func TestJudgeWhoseTicksAreAlwaysLateBuries(t *testing.T) {
 		if n%60 == 5 {
 			c.mono += 400 * ms // a stall now and then
 		}
-		c.r.Tick(c.mono)
+		c.r.Expiry().Tick(c.mono)
 		if x, _ := judge(c.r, c.mono, 10, nil); x != nil {
 			return
 		}
@@ -292,12 +293,12 @@ func TestSuspendDoesNotCount(t *testing.T) {
 	c.hold("a", 10_000)
 	c.runFor(5 * time.Second)
 	c.mono += time.Hour
-	c.r.Tick(c.mono)
+	c.r.Expiry().Tick(c.mono)
 	l, _ := c.r.Leases().Get("ns", "a")
-	if got := c.r.Remaining(l.Slot, c.mono); got != 4880 {
+	if got := c.r.Expiry().Remaining(l.Slot, c.mono); got != 4880 {
 		t.Errorf("remaining %d, want 5000 less the cap of one tick", got)
 	}
-	if got := c.r.Clock(c.mono); got != 5120 {
+	if got := c.r.Expiry().Clock(c.mono); got != 5120 {
 		t.Errorf("the lease clock is at %d", got)
 	}
 	at, _ := c.runUntilDue(20 * time.Second)
@@ -307,9 +308,9 @@ func TestSuspendDoesNotCount(t *testing.T) {
 // obstructFor obstructs the judge for some time, in which no lease may be due.
 func (c *tickingBench) obstructFor(d time.Duration) {
 	c.t.Helper()
-	c.r.Obstruct(c.mono, true)
+	c.r.Expiry().SetCommitStall(c.mono, true)
 	c.runFor(d)
-	c.r.Obstruct(c.mono, false)
+	c.r.Expiry().SetCommitStall(c.mono, false)
 }
 
 func TestObstructionCountsAgainstNobody(t *testing.T) {
@@ -330,7 +331,7 @@ func TestObstructionCountsAgainstNobody(t *testing.T) {
 			if x.StallMS != 3000 {
 				t.Errorf("StallMS %d", x.StallMS)
 			}
-			if age := time.Duration(x.Burials[0].AgeMS) * ms; age != at {
+			if age := time.Duration(x.Expirations[0].AgeMS) * ms; age != at {
 				t.Errorf("age %v at %v: the obstruction belongs to it", age, at)
 			}
 		})
@@ -347,7 +348,7 @@ func TestStallsDoNotKeepASilentLease(t *testing.T) {
 	)
 	for name, stall := range map[string]func(c *tickingBench){
 		"obstructions": func(c *tickingBench) { c.obstructFor(each) },
-		"pauses":       func(c *tickingBench) { c.mono += each; c.r.Tick(c.mono) },
+		"pauses":       func(c *tickingBench) { c.mono += each; c.r.Expiry().Tick(c.mono) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newTickingBench(t)
@@ -385,8 +386,8 @@ func TestWaitingRenewalIsASignOfLife(t *testing.T) {
 	at, x := c.runUntilDue(3 * time.Second)
 	c.checkBetween(asked, 1100*ms, slack)
 	c.checkBetween(at, asked+500*ms, slack)
-	if x.Burials[0].AgeMS < 1600 {
-		t.Errorf("age %d is not that of the last renewal", x.Burials[0].AgeMS)
+	if x.Expirations[0].AgeMS < 1600 {
+		t.Errorf("age %d is not that of the last renewal", x.Expirations[0].AgeMS)
 	}
 }
 
@@ -399,7 +400,7 @@ func TestUsedSlotInheritsNothing(t *testing.T) {
 	second := c.hold("b", 1000)
 	at, x := c.runUntilDue(3 * time.Second)
 	c.checkBetween(at, began+1100*ms, slack)
-	if len(x.Burials) != 1 || x.Burials[0].Epoch != second {
+	if len(x.Expirations) != 1 || x.Expirations[0].Epoch != second {
 		t.Errorf("due: %+v", x)
 	}
 }
@@ -414,11 +415,11 @@ func TestLoadedLeasesHaveAFreshTTL(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.r, c.mono = again, 7*time.Hour
-	c.r.Tick(c.mono)
+	c.r.Expiry().Tick(c.mono)
 	c.at.Term = 2
 	c.serve()
 	at, _ := c.runUntilDue(3 * time.Second)
-	c.checkBetween(at, 7*time.Hour+1100*ms, slack+TickCap)
+	c.checkBetween(at, 7*time.Hour+1100*ms, slack+expiry.TickCap)
 }
 
 // Many leases that are due at the same tick are handled in steps. There are more of them
@@ -430,13 +431,13 @@ func TestManyEndAtOnceInSteps(t *testing.T) {
 	c.at.Index = c.r.Index()
 	due, calls := 0, 0
 	for c.mono < 5*time.Second && due < n {
-		c.mono += TickEvery
-		c.r.Tick(c.mono)
+		c.mono += expiry.TickEvery
+		c.r.Expiry().Tick(c.mono)
 		if x, _ := judge(c.r, c.mono, 5000, nil); x != nil {
-			if len(x.Burials) > 5000 {
-				t.Fatalf("%d at once", len(x.Burials))
+			if len(x.Expirations) > 5000 {
+				t.Fatalf("%d at once", len(x.Expirations))
 			}
-			due += c.entry(x).Results[0].Buried
+			due += c.entry(x).Results[0].Affected
 			calls++
 		}
 	}

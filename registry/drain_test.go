@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/tables"
 )
@@ -62,7 +63,7 @@ func TestDrainsAndChecks(t *testing.T) {
 			var last lease.Lease
 			key := tables.Key{Table: tables.Drains, NS: "ns", Name: "a"}
 			for step := range strings.FieldsSeq(strings.TrimPrefix(script, "old")) {
-				grant, burials := Grant{NS: "ns", ID: "a", TTL: 1000}, []Burial{{Epoch: last.Epoch}}
+				grant, burials := Grant{NS: "ns", ID: "a", TTL: 1000}, []expiry.Expiration{{Epoch: last.Epoch}}
 				patch := func(state *lease.State, check *lease.CheckResult) Command {
 					return &Patch{NS: "ns", ID: "a", Epoch: last.Epoch, State: state, Check: check}
 				}
@@ -80,8 +81,8 @@ func TestDrainsAndChecks(t *testing.T) {
 					"undo":     patch(new(lease.Alive), nil),
 					"fail":     patch(nil, &lease.CheckResult{Critical: true, Output: "503"}),
 					"pass":     patch(nil, &lease.CheckResult{}),
-					"hold":     &Hold{Term: 1, NS: "ns", Reason: "many", Burials: burials},
-					"expire":   &Expire{Term: 1, Burials: burials},
+					"hold":     &Hold{Term: 1, NS: "ns", Reason: "many", Expirations: burials},
+					"expire":   &Expire{Term: 1, Expirations: burials},
 					"keep":     &WriteIncidents{Records: []tables.Record{{Key: key, Value: "{}"}}},
 					"forget":   &WriteIncidents{Records: []tables.Record{{Key: key}}},
 					"raise":    &SetRules{Level: core.DrainRules},

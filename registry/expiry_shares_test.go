@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -23,11 +24,11 @@ func TestMassExpiryDelaysNeitherLocksNorOtherServices(t *testing.T) {
 		&Contend{Grant: Grant{NS: "ns", ID: "lock:waiter", TTL: 1000}},
 	}
 	c.entry(commands...)
-	for ; c.mono < 1200*ms; c.mono += TickEvery {
-		c.r.Tick(c.mono)
+	for ; c.mono < 1200*ms; c.mono += expiry.TickEvery {
+		c.r.Expiry().Tick(c.mono)
 	}
 	var order []string
-	for _, s := range c.r.Suspects(c.mono, 2*len(crowd)) {
+	for _, s := range c.r.Expiry().ListOverdue(c.mono, 2*len(crowd)) {
 		_, id, _ := c.r.Leases().Holder(s.Epoch)
 		order = append(order, id)
 	}

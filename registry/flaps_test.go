@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 func TestFlapping(t *testing.T) {
@@ -71,7 +73,7 @@ func TestPenaltyHalves(t *testing.T) {
 // flap lets an id come and go.
 func (b *bench) flap(id string, times int) {
 	for range times {
-		b.entry(&Expire{Term: 1, Burials: []Burial{{Epoch: b.grant(id)}}})
+		b.entry(&Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: b.grant(id)}}})
 	}
 }
 

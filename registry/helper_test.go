@@ -11,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/lock"
 	"github.com/rollcall/rollcall/registry/mail"
@@ -29,6 +30,20 @@ const (
 	serviceMailbox  = "/service/"
 	ownerMailbox    = "/owner/"
 )
+
+// Constants of package expiry, which the tests pin too.
+const (
+	maxCommitTime = 10 * time.Second
+	stallsKept    = 1024
+	delayTicks    = 10
+	repeatMS      = 500
+	maxAheadMS    = 15_000
+	tickWork      = 30_000
+	expiryShare   = 200
+	waryFor       = 10 * time.Second
+)
+
+type serviceName struct{ ns, service string }
 
 func newBodyKey(number, offset uint64) mail.BodyKey {
 	return mail.BodyKey(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, number), offset))
@@ -317,12 +332,12 @@ func drawPatch(t *rapid.T, ns, id string, revision uint64) Command {
 }
 
 func drawExpire(t *rapid.T, revision uint64) Command {
-	return &Expire{Term: rapid.Uint64Range(1, 2).Draw(t, "term"), StallMS: 7, Burials: drawBurials(t, revision)}
+	return &Expire{Term: rapid.Uint64Range(1, 2).Draw(t, "term"), StallMS: 7, Expirations: drawExpirations(t, revision)}
 }
 
-func drawBurials(t *rapid.T, revision uint64) (burials []Burial) {
+func drawExpirations(t *rapid.T, revision uint64) (burials []expiry.Expiration) {
 	for range rapid.IntRange(0, 3).Draw(t, "burials") {
-		burials = append(burials, Burial{drawEpoch(t, revision), rapid.Uint64Range(0, 3).Draw(t, "seq"), 1100, 100})
+		burials = append(burials, expiry.Expiration{Epoch: drawEpoch(t, revision), Seq: rapid.Uint64Range(0, 3).Draw(t, "seq"), AgeMS: 1100, OverdueMS: 100})
 	}
 	return burials
 }
@@ -331,7 +346,7 @@ func drawHold(t *rapid.T, revision uint64) Command {
 	return &Hold{
 		Term: rapid.SampledFrom([]uint64{1, 1, 1, 2}).Draw(t, "term"), NS: someNS.Draw(t, "held ns"), Service: someService.Draw(t, "held service"),
 		Reason: rapid.SampledFrom([]string{"", "2 of 3"}).Draw(t, "reason"), MaxMS: rapid.Uint64Range(0, 5000).Draw(t, "max"),
-		RestMS: rapid.Uint64Range(0, 5000).Draw(t, "rest"), Burials: drawBurials(t, revision),
+		RestMS: rapid.Uint64Range(0, 5000).Draw(t, "rest"), Expirations: drawExpirations(t, revision),
 	}
 }
 

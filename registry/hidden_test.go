@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -23,7 +24,7 @@ func TestAHiddenChildFollowsItsParentInTheServedNamespace(t *testing.T) {
 	if page := b.r.List(Query{NS: "ns", Parent: "p", Limit: 10}); len(page.Leases) != 1 {
 		t.Errorf("the namespace shows the children %+v", page.Leases)
 	}
-	b.wantEvents("held p, held c, held c", &Hold{Term: 1, NS: "ns", Reason: "why", MaxMS: 1 << 20, Burials: []Burial{{Epoch: parent.Epoch}}})
+	b.wantEvents("held p, held c, held c", &Hold{Term: 1, NS: "ns", Reason: "why", MaxMS: 1 << 20, Expirations: []expiry.Expiration{{Epoch: parent.Epoch}}})
 	if l, _ := b.r.Leases().Get("consul:ns", "c"); l.HeldReason != "why" {
 		t.Errorf("the hidden child: %+v", l)
 	}
@@ -60,7 +61,7 @@ func TestReplicasAgreeOnACascadeOfHiddenChildrenAcrossLoads(t *testing.T) {
 		txn.Then = append(txn.Then, c)
 	}
 	apply(txn)
-	apply(&Hold{Term: 1, NS: "ns", Reason: "why", MaxMS: 1 << 20, Burials: []Burial{{Epoch: parent.Epoch}}})
+	apply(&Hold{Term: 1, NS: "ns", Reason: "why", MaxMS: 1 << 20, Expirations: []expiry.Expiration{{Epoch: parent.Epoch}}})
 	if held := loaded.r.List(Query{NS: hiddenPrefix + "ns", States: []lease.State{lease.Held}, Limit: 2 * cascadeStep}).Leases; len(held) != len(txn.Then) {
 		t.Errorf("%d of %d children are held", len(held), len(txn.Then))
 	}

@@ -142,12 +142,12 @@ func (s *State) StepAt(at *PageAt) (page Page, done, kept bool) {
 // StepRowsAt is StepAt for [Replica.Rows]. A lease that is still alive has its current seq and
 // timing; one that has ended since looks as if it was never renewed.
 func (r *Replica) StepRowsAt(at *PageAt, mono time.Duration, rows []Row) (_ []Row, page Page, done, kept bool) {
-	p, now, cluster := new(past), r.deadlines.read(mono), r.ClusterNow(mono)
+	p, now, cluster := new(past), r.expiry.Read(mono), r.ClusterNow(mono)
 	p.addLease = func(slot uint32) {
 		rows = append(rows, Row{})
 		row := &rows[len(rows)-1]
 		r.fillRow(row, slot)
-		row.RemainingMS, row.Flapping = r.deadlines.remainingFrom(slot, now), r.Flapping(row.NS, row.ID(), cluster)
+		row.RemainingMS, row.Flapping = r.expiry.RemainingAt(slot, now), r.Flapping(row.NS, row.ID(), cluster)
 	}
 	p.addFormer = func(l *lease.Lease) {
 		if slot, lives := r.leases.FindEpoch(l.Epoch); lives {

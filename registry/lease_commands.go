@@ -148,7 +148,10 @@ func (s *State) grantLease(c *Grant, checkQuota bool) Result {
 
 // takeOver ends the live lease of the id and grants a new one, in one event.
 func (s *State) takeOver(c *Grant, old uint32) Result {
-	s.timer.noteTakeover(old, c.Continues)
+	// In a Txn, a node changes what no Patch can, such as the TTL.
+	holderLives := c.Continues == s.leases.At(old).Epoch || s.entry.inTxn
+	s.timer.NoteTakeover(old, holderLives)
+
 	s.core.NextRevision()
 	before, ended := s.endLease(old, ending{cause: lease.CauseReplaced, keepsMail: s.leases.At(old).Relations().Owner == c.Spec.Owner})
 	l := s.addLease(c, s.core.Revision, ended.Epoch)
@@ -160,7 +163,7 @@ func (s *State) takeOver(c *Grant, old uint32) Result {
 func (s *State) completeGrant(r Result) Result {
 	r.Revision, r.RemainingMS = s.core.Revision, int64(r.Lease.TTL)
 	if s.leases.TimedBy(r.Lease.Slot) != r.Lease.Slot {
-		r.RemainingMS = s.timer.remaining(r.Lease.Slot)
+		r.RemainingMS = s.timer.RemainingInEntry(r.Lease.Slot)
 	}
 	l := s.leases.At(r.Lease.Slot)
 	s.mail.Welcome(l.Box, r.Lease.NS, r.Lease.ID, r.Lease.Spec.DeviceOwner())
@@ -189,7 +192,7 @@ func (s *State) repeatedGrant(c *Grant, slot uint32, alive bool) (Result, bool) 
 func (s *State) presentLease(code core.Code, slot uint32) Result {
 	r := s.unchangedResult(code)
 	r.Lease = new(s.leases.Copy(slot))
-	r.RemainingMS = s.timer.remaining(slot)
+	r.RemainingMS = s.timer.RemainingInEntry(slot)
 	r.Pending = int(s.mail.Pending(s.leases.At(slot).Box))
 	return r
 }
@@ -214,7 +217,7 @@ func (s *State) addLease(c *Grant, epoch, replaced uint64) *lease.Lease {
 		Epoch: epoch, TTL: c.TTL, State: state, Born: s.entry.moment, Box: s.mail.LinkFor(c.NS, c.ID),
 	})
 	s.indexOwner(s.leases.At(slot))
-	s.timer.startLease(slot, c.TTL)
+	s.timer.Start(slot, c.TTL)
 	return new(s.leases.Copy(slot))
 }
 
@@ -394,7 +397,7 @@ func (c *Patch) applyToLease(s *State) Result {
 	s.rewriteLease(slot, &after)
 	l := new(s.leases.Copy(slot))
 	s.emitEvent(updateEvent(&before, l), &before, l, nil)
-	return Result{Revision: s.core.Revision, Lease: l, Previous: s.previousTraffic(&before, l), RemainingMS: s.timer.remaining(slot)}
+	return Result{Revision: s.core.Revision, Lease: l, Previous: s.previousTraffic(&before, l), RemainingMS: s.timer.RemainingInEntry(slot)}
 }
 
 // patched returns l with the changes of c. A held lease stays held, and gets the state of c

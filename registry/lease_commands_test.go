@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -268,7 +269,7 @@ func TestBurialIsConditional(t *testing.T) {
 	silent, renewed, left := b.grant("silent"), b.grant("renewed"), b.grant("left")
 	b.beat(silent, 2)
 	b.beat(renewed, 1)
-	x := &Expire{Term: 1, StallMS: 450, Burials: []Burial{{silent, 2, 10_300, 300}, {renewed, 1, 10_300, 300}, {left, 0, 1, 1}, {99, 0, 1, 1}}}
+	x := &Expire{Term: 1, StallMS: 450, Expirations: []expiry.Expiration{{Epoch: silent, Seq: 2, AgeMS: 10_300, OverdueMS: 300}, {Epoch: renewed, Seq: 1, AgeMS: 10_300, OverdueMS: 300}, {Epoch: left, Seq: 0, AgeMS: 1, OverdueMS: 1}, {Epoch: 99, Seq: 0, AgeMS: 1, OverdueMS: 1}}}
 	b.beat(renewed, 2)
 	b.applyOne(&Leave{NS: "ns", ID: "left", Epoch: left})
 	b.at.Term = 2
@@ -281,10 +282,10 @@ func TestBurialIsConditional(t *testing.T) {
 		NS: "ns", ID: "silent", Epoch: silent, Cause: lease.CauseExpired, At: b.wall, Revision: 5, Leader: "n1", Term: 1,
 		LastSeq: 2, LastRenewalAgeMS: 10_300, TTL: 10_000, OverdueMS: 300, Missed: 1, LeaderStallMS: 450,
 	}
-	if r.Buried != 1 || *ev.EndRecord != want {
-		t.Errorf("buried %d: %+v", r.Buried, ev.EndRecord)
+	if r.Affected != 1 || *ev.EndRecord != want {
+		t.Errorf("buried %d: %+v", r.Affected, ev.EndRecord)
 	}
-	if r, ev := b.applyOne(x); r.Buried != 0 || ev != nil {
+	if r, ev := b.applyOne(x); r.Affected != 0 || ev != nil {
 		t.Errorf("the same again: %+v", r)
 	}
 	b.check()

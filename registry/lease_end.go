@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
@@ -45,7 +46,7 @@ func (s *State) endLease(slot uint32, how ending) (*lease.Lease, *lease.EndRecor
 // removeLease removes a lease from every table. It undoes addLease.
 func (s *State) removeLease(slot uint32) {
 	l := s.leases.At(slot)
-	s.timer.stopLease(slot)
+	s.timer.Stop(slot)
 	if l.IsStored() {
 		s.image.recordLost(record.KindLease, l.Epoch)
 	}
@@ -196,18 +197,10 @@ func (s *State) endByCommand(slot uint32, how ending, kind EventType) Result {
 	return Result{Revision: s.core.Revision, EndRecord: c}
 }
 
-// Burial is one lease of an Expire or a Hold, with the times that the judge measured on
-// its own lease clock.
-type Burial struct {
-	Epoch, Seq uint64
-	AgeMS      uint32 // since the last acknowledged grant or renewal
-	OverdueMS  uint32 // AgeMS beyond the TTL
-}
+// expirationSize is the largest size of an encoded Burial, in bytes.
+const expirationSize = 40
 
-// burialSize is the largest size of an encoded Burial, in bytes.
-const burialSize = 40
-
-func appendBurials(dst []byte, burials []Burial) []byte {
+func appendExpirations(dst []byte, burials []expiry.Expiration) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(burials)))
 	for _, b := range burials {
 		dst = record.AppendUvarints(dst, b.Epoch, b.Seq, uint64(b.AgeMS), uint64(b.OverdueMS))
@@ -215,31 +208,33 @@ func appendBurials(dst []byte, burials []Burial) []byte {
 	return dst
 }
 
-func (r *reader) burials() []Burial {
-	return record.ReadList(&r.Reader, 4, func() Burial { return Burial{r.Uvarint(), r.Uvarint(), r.Uvarint32(), r.Uvarint32()} })
+func (r *reader) expirations() []expiry.Expiration {
+	return record.ReadList(&r.Reader, 4, func() expiry.Expiration {
+		return expiry.Expiration{Epoch: r.Uvarint(), Seq: r.Uvarint(), AgeMS: r.Uvarint32(), OverdueMS: r.Uvarint32()}
+	})
 }
 
 // Expire buries leases, that is, ends those that fell silent. It has no effect on a
 // lease that was renewed since the judge decided (its seq has changed), and none at all
 // if the entry's own Raft term is not Term.
 type Expire struct {
-	Term    uint64 // of the judge's Serve
-	StallMS uint32 // how long the judge stalled since the last renewal of a lease, the longest of all
-	Burials []Burial
+	Term        uint64 // of the judge's Serve
+	StallMS     uint32 // how long the judge stalled since the last renewal of a lease, the longest of all
+	Expirations []expiry.Expiration
 }
 
 func (*Expire) rules() uint32  { return 0 }
 func (*Expire) effect() effect { return changesRecords }
-func (c *Expire) size() int    { return commandOverhead + burialSize*len(c.Burials) }
+func (c *Expire) size() int    { return commandOverhead + expirationSize*len(c.Expirations) }
 
 func (c *Expire) encode(dst []byte) []byte {
 	dst = binary.AppendUvarint(kindExpire.append(dst), c.Term)
 	dst = binary.AppendUvarint(dst, uint64(c.StallMS))
-	return appendBurials(dst, c.Burials)
+	return appendExpirations(dst, c.Expirations)
 }
 
 func (*Expire) decode(r *reader, _ commandKind) Command {
-	return &Expire{Term: r.Uvarint(), StallMS: r.Uvarint32(), Burials: r.burials()}
+	return &Expire{Term: r.Uvarint(), StallMS: r.Uvarint32(), Expirations: r.expirations()}
 }
 
 // apply buries the leases that were not renewed since the judge decided. It does
@@ -249,25 +244,25 @@ func (c *Expire) apply(s *State) Result {
 		return s.unchangedResult(core.WrongTerm)
 	}
 	buried := 0
-	s.entry.events = slices.Grow(s.entry.events, len(c.Burials))
-	for next := range slices.Chunk(c.Burials, fetchAhead) {
-		s.prefetchBurials(next)
+	s.entry.events = slices.Grow(s.entry.events, len(c.Expirations))
+	for next := range slices.Chunk(c.Expirations, fetchAhead) {
+		s.prefetchExpirations(next)
 		for _, b := range next {
-			if s.buryLease(b, c.StallMS) {
+			if s.expireLease(b, c.StallMS) {
 				buried++
 			}
 		}
 	}
 	r := s.unchangedResult(core.OK)
-	r.Buried = buried
+	r.Affected = buried
 	return r
 }
 
-// prefetchBurials is prefetchBeats for leases that are about to end. Each loop reads what the
+// prefetchExpirations is prefetchBeats for leases that are about to end. Each loop reads what the
 // one before it has found.
 //
 //go:noinline
-func (s *State) prefetchBurials(next []Burial) (read uint64) {
+func (s *State) prefetchExpirations(next []expiry.Expiration) (read uint64) {
 	var (
 		live   [fetchAhead]*lease.Live
 		hashes [fetchAhead]uint64
@@ -299,7 +294,7 @@ func (s *State) prefetchBurials(next []Burial) (read uint64) {
 	return read
 }
 
-func (s *State) buryLease(b Burial, stallMS uint32) bool {
+func (s *State) expireLease(b expiry.Expiration, stallMS uint32) bool {
 	slot, alive := s.leases.FindEpoch(b.Epoch)
 	if !alive || s.leases.At(slot).Seq != b.Seq {
 		return false
@@ -308,4 +303,29 @@ func (s *State) buryLease(b Burial, stallMS uint32) bool {
 	before, c := s.endLease(slot, ending{cause: lease.CauseExpired, measured: true, ageMS: b.AgeMS, overdueMS: b.OverdueMS, stallMS: stallMS})
 	s.emitEvent(EventExpired, before, nil, c)
 	return true
+}
+
+// ExpirationsOf returns the leases of an Expire or a Hold, and nil for other commands.
+func ExpirationsOf(c Command) []expiry.Expiration {
+	switch c := c.(type) {
+	case *Expire:
+		return c.Expirations
+	case *Hold:
+		return c.Expirations
+	}
+	return nil
+}
+
+// refuseHolder is deadEpochResult for a request that only the holder of the epoch sends.
+func (s *State) refuseHolder(ns, id string, epoch uint64) Result {
+	s.noteRefusal(ns, id, epoch)
+	return s.deadEpochResult(ns, id, epoch)
+}
+
+// NoteRefusal tells the timer of a refused request. It ignores the epoch of another id, for which the sender may
+// have no permission.
+func (s *State) noteRefusal(ns, id string, epoch uint64) {
+	if s.certificates.ofEpoch(ns, id, epoch) != nil {
+		s.timer.NoteRefusal(epoch)
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
@@ -21,25 +22,25 @@ type Hold struct {
 	// held again, both in milliseconds of cluster time.
 	Reason        string
 	MaxMS, RestMS uint64
-	Burials       []Burial
+	Expirations   []expiry.Expiration
 }
 
 func (*Hold) rules() uint32  { return 0 }
 func (*Hold) effect() effect { return changesRecords }
 func (c *Hold) size() int {
-	return namedSize(c.NS, c.Service) + len(c.Reason) + burialSize*len(c.Burials)
+	return namedSize(c.NS, c.Service) + len(c.Reason) + expirationSize*len(c.Expirations)
 }
 
 func (c *Hold) encode(dst []byte) []byte {
 	dst = record.AppendString(record.AppendString(binary.AppendUvarint(kindHold.append(dst), c.Term), c.NS), c.Service)
 	dst = binary.AppendUvarint(record.AppendString(dst, c.Reason), c.MaxMS)
-	return appendBurials(binary.AppendUvarint(dst, c.RestMS), c.Burials)
+	return appendExpirations(binary.AppendUvarint(dst, c.RestMS), c.Expirations)
 }
 
 func (*Hold) decode(r *reader, _ commandKind) Command {
 	return &Hold{
 		Term: r.Uvarint(), NS: r.Text(), Service: r.Text(), Reason: r.Text(),
-		MaxMS: r.Uvarint(), RestMS: r.Uvarint(), Burials: r.burials(),
+		MaxMS: r.Uvarint(), RestMS: r.Uvarint(), Expirations: r.expirations(),
 	}
 }
 
@@ -50,17 +51,17 @@ func (c *Hold) apply(s *State) Result {
 		return s.unchangedResult(core.WrongTerm)
 	}
 	held := 0
-	for _, b := range c.Burials {
+	for _, b := range c.Expirations {
 		if s.holdLease(c, b) {
 			held++
 		}
 	}
 	r := s.unchangedResult(core.OK)
-	r.Buried = held
+	r.Affected = held
 	return r
 }
 
-func (s *State) holdLease(c *Hold, b Burial) bool {
+func (s *State) holdLease(c *Hold, b expiry.Expiration) bool {
 	slot, alive := s.leases.FindEpoch(b.Epoch)
 	if !alive || s.locks.Contender(b.Epoch) != nil {
 		return false
@@ -123,6 +124,6 @@ func (c *Release) apply(s *State) Result {
 	held := s.leases.HeldIn(c.NS, c.Service)
 	s.leases.ReleaseHolds(c.NS, c.Service)
 	r := s.unchangedResult(core.OK)
-	r.Buried = held
+	r.Affected = held
 	return r
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -31,14 +32,14 @@ func (w *holdBench) holdLeases(service string, ids ...string) int {
 	w.t.Helper()
 	c := &Hold{Term: w.at.Term, NS: "ns", Service: service, Reason: "3 of 4", MaxMS: 60_000, RestMS: 30_000}
 	for _, id := range ids {
-		c.Burials = append(c.Burials, Burial{Epoch: w.epochs[id], AgeMS: 10_100, OverdueMS: 100})
+		c.Expirations = append(c.Expirations, expiry.Expiration{Epoch: w.epochs[id], AgeMS: 10_100, OverdueMS: 100})
 	}
 	out := w.entry(c)
-	if len(out.Events) != out.Results[0].Buried {
-		w.t.Fatalf("%d events of %d held", len(out.Events), out.Results[0].Buried)
+	if len(out.Events) != out.Results[0].Affected {
+		w.t.Fatalf("%d events of %d held", len(out.Events), out.Results[0].Affected)
 	}
 	w.check()
-	return out.Results[0].Buried
+	return out.Results[0].Affected
 }
 
 // passTime advances the cluster time.
@@ -58,7 +59,7 @@ func (w *holdBench) state(id string) lease.State {
 func TestHoldHoldsAndARenewalReleases(t *testing.T) {
 	w := newHoldBench(t)
 	before := w.r.Revision()
-	out := w.entry(&Hold{Term: 1, NS: "ns", Service: "web", Reason: "1 of 1", MaxMS: 60_000, Burials: []Burial{{Epoch: w.epochs["a"]}}})
+	out := w.entry(&Hold{Term: 1, NS: "ns", Service: "web", Reason: "1 of 1", MaxMS: 60_000, Expirations: []expiry.Expiration{{Epoch: w.epochs["a"]}}})
 	ev := out.Events[0]
 	if out.Holds != 1 || ev.Type != EventHeld || ev.Revision != before+1 || ev.Lease.State != lease.Held || ev.Lease.HeldReason != "1 of 1" || ev.Lease.Resumes != lease.Alive {
 		t.Fatalf("held: %+v, %+v", out, ev.Lease)
@@ -102,10 +103,10 @@ func TestHoldIsConditional(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newHoldBench(t)
-			c := &Hold{Term: 1, NS: "ns", Service: "web", MaxMS: 60_000, RestMS: 30_000, Burials: []Burial{{Epoch: w.epochs["a"]}}}
+			c := &Hold{Term: 1, NS: "ns", Service: "web", MaxMS: 60_000, RestMS: 30_000, Expirations: []expiry.Expiration{{Epoch: w.epochs["a"]}}}
 			prepare(w, c)
 			revision := w.r.Revision()
-			if r, ev := w.applyOne(c); r.Buried != 0 || ev != nil || w.r.Revision() != revision || (r.Code == core.WrongTerm) != (name == "another term") {
+			if r, ev := w.applyOne(c); r.Affected != 0 || ev != nil || w.r.Revision() != revision || (r.Code == core.WrongTerm) != (name == "another term") {
 				t.Errorf("result %+v, event %+v", r, ev)
 			}
 			w.check()
@@ -121,7 +122,7 @@ func TestHeldLeasesEndAsOthersDo(t *testing.T) {
 		"left":     {func(epoch uint64) Command { return &Leave{NS: "ns", ID: "a", Epoch: epoch} }, EventLeft},
 		"evicted":  {func(uint64) Command { return &Evict{NS: "ns", ID: "a"} }, EventEvicted},
 		"replaced": {func(uint64) Command { return &Grant{NS: "ns", ID: "a", TTL: 500} }, EventReplaced},
-		"expired":  {func(epoch uint64) Command { return &Expire{Term: 1, Burials: []Burial{{Epoch: epoch}}} }, EventExpired},
+		"expired":  {func(epoch uint64) Command { return &Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: epoch}}} }, EventExpired},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newHoldBench(t)
@@ -178,7 +179,7 @@ func TestHeldLeaseResumesWhatItWas(t *testing.T) {
 func TestOnlyAHigherSeqReleases(t *testing.T) {
 	w := newHoldBench(t)
 	w.beat(w.epochs["a"], 5)
-	w.entry(&Hold{Term: 1, NS: "ns", MaxMS: 60_000, Burials: []Burial{{Epoch: w.epochs["a"], Seq: 5}}})
+	w.entry(&Hold{Term: 1, NS: "ns", MaxMS: 60_000, Expirations: []expiry.Expiration{{Epoch: w.epochs["a"], Seq: 5}}})
 	for _, seq := range []uint64{5, 4, 0, 5 + MaxJump + 1} {
 		w.beat(w.epochs["a"], seq)
 	}
@@ -192,16 +193,16 @@ func TestReleaseEndsAHoldThatRests(t *testing.T) {
 	w.holdLeases("web", "a", "b")
 	w.passTime(10)
 	r, ev := w.applyOne(&Release{"ns", "web"})
-	if r.Buried != 2 || ev != nil || w.state("a") != lease.Held {
+	if r.Affected != 2 || ev != nil || w.state("a") != lease.Held {
 		t.Fatalf("%+v, %+v", r, ev)
 	}
 	if got := w.r.Leases().Holds(w.r.core.ClusterMS); len(got) != 1 || got[0].EndsMS != 0 {
 		t.Errorf("holds: %+v", got)
 	}
-	if again, _ := w.applyOne(&Release{"ns", "web"}); again.Buried != 2 || holdsOf(w.r.State)[serviceName{"ns", "web"}].Rests != 46_000 {
+	if again, _ := w.applyOne(&Release{"ns", "web"}); again.Affected != 2 || holdsOf(w.r.State)[serviceName{"ns", "web"}].Rests != 46_000 {
 		t.Errorf("again: %+v, %+v", again, holdsOf(w.r.State))
 	}
-	w.applyOne(&Expire{Term: 1, Burials: []Burial{{Epoch: w.epochs["a"]}}})
+	w.applyOne(&Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: w.epochs["a"]}}})
 	w.renewLease("b")
 	if w.holdLeases("web", "c") != 0 {
 		t.Error("held while the scope rests")
@@ -212,7 +213,7 @@ func TestReleaseEndsAHoldThatRests(t *testing.T) {
 	}
 }
 
-// renewLease renews a held lease.
+// Renew renews a held lease.
 func (w *holdBench) renewLease(id string) {
 	w.t.Helper()
 	if r, ev := w.applyOne(&RenewNamed{"ns", id, w.epochs[id], 1}); r.Code != core.OK || ev.Type != EventReleased {
@@ -225,8 +226,8 @@ func TestReleaseOfOneServiceOfAHeldNamespace(t *testing.T) {
 	if n := w.holdLeases("", "a", "d", "e"); n != 3 {
 		t.Fatalf("%d held", n)
 	}
-	if r, _ := w.applyOne(&Release{"ns", "web"}); r.Buried != 1 {
-		t.Errorf("released %d", r.Buried)
+	if r, _ := w.applyOne(&Release{"ns", "web"}); r.Affected != 1 {
+		t.Errorf("released %d", r.Affected)
 	}
 	got := w.r.Leases().Holds(w.r.core.ClusterMS)
 	if len(got) != 2 || got[0].Held != 2 || got[0].EndsMS == 0 || got[1].Service != "web" || got[1].Held != 1 || got[1].EndsMS != 0 {
@@ -241,7 +242,7 @@ func TestReleaseOfOneServiceOfAHeldNamespace(t *testing.T) {
 	if h := holdsOf(w.r.State); len(h) != 1 || h[serviceName{"ns", "web"}] == nil {
 		t.Errorf("holds: %+v", h)
 	}
-	if r, _ := w.applyOne(&Release{"ns", "nothing"}); r.Code != core.OK || r.Buried != 0 || len(holdsOf(w.r.State)) != 1 {
+	if r, _ := w.applyOne(&Release{"ns", "nothing"}); r.Code != core.OK || r.Affected != 0 || len(holdsOf(w.r.State)) != 1 {
 		t.Errorf("of a service that is not held: %+v", r)
 	}
 	w.check()
@@ -251,11 +252,11 @@ func TestReleaseOfANamespaceEndsAllItsHolds(t *testing.T) {
 	w := newHoldBench(t)
 	w.holdLeases("web", "a")
 	w.holdLeases("db", "d")
-	if r, _ := w.applyOne(&Release{"other", ""}); r.Buried != 0 {
+	if r, _ := w.applyOne(&Release{"other", ""}); r.Affected != 0 {
 		t.Errorf("of another namespace: %+v", r)
 	}
-	if r, _ := w.applyOne(&Release{"ns", ""}); r.Buried != 2 {
-		t.Errorf("released %d", r.Buried)
+	if r, _ := w.applyOne(&Release{"ns", ""}); r.Affected != 2 {
+		t.Errorf("released %d", r.Affected)
 	}
 	for _, h := range w.r.Leases().Holds(w.r.core.ClusterMS) {
 		if h.EndsMS != 0 {
@@ -268,7 +269,7 @@ func TestHoldIsBounded(t *testing.T) {
 	w := newHoldBench(t)
 	w.applyOne(&Hold{
 		Term: 1, NS: "ns", Reason: string(make([]byte, 1000)), MaxMS: 1 << 63, RestMS: 1 << 63,
-		Burials: []Burial{{Epoch: w.epochs["a"]}},
+		Expirations: []expiry.Expiration{{Epoch: w.epochs["a"]}},
 	})
 	h := holdsOf(w.r.State)[serviceName{ns: "ns"}]
 	if len(h.Reason) != lease.MaxHoldReason || h.Ends-h.Since != lease.MaxHoldMS || h.Rests-h.Ends != lease.MaxHoldMS {
@@ -292,7 +293,7 @@ func TestHeldLeaseOutlivesAReload(t *testing.T) {
 	d.flush(r.State)
 	d.renewals = r.Renewals()
 	do(r, &Renew{Beats: Beats{}.Append(1, 1)})
-	do(r, &Hold{Term: 1, NS: "a", Reason: "1 of 1", MaxMS: 60_000, Burials: []Burial{{Epoch: 1, Seq: 1}}})
+	do(r, &Hold{Term: 1, NS: "a", Reason: "1 of 1", MaxMS: 60_000, Expirations: []expiry.Expiration{{Epoch: 1, Seq: 1}}})
 	d.flush(r.State)
 	do(r)
 	again, err := d.load()

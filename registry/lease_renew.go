@@ -139,7 +139,7 @@ func (s *State) applyBeat(slot uint32, seq uint64) BeatResult {
 	case l.IsPinged():
 		return BeatResult{Code: core.NeedsPing}
 	case seq > l.Seq && seq-l.Seq <= MaxJump:
-		s.timer.renewLease(slot, l.TTL)
+		s.timer.Renew(slot, l.TTL)
 		s.leases.Renew(l, seq, s.entry.wall)
 		if l.State == lease.Held && !s.entry.again && !l.IsChild() {
 			s.releaseLease(slot)
@@ -161,7 +161,7 @@ func (s *State) beatWithoutEffect(code core.Code, slot uint32, current uint64) B
 
 // remainingMS returns the remaining time of a lease for a BeatResult.
 func (s *State) remainingMS(slot uint32) uint32 {
-	return uint32(min(max(0, s.timer.remaining(slot)), math.MaxUint32))
+	return uint32(min(max(0, s.timer.RemainingInEntry(slot)), math.MaxUint32))
 }
 
 // deadEpochBeat returns the result of a beat of an epoch that is not live. Only the epoch's
@@ -171,7 +171,7 @@ func (s *State) deadEpochBeat(ns string, epoch uint64) BeatResult {
 	if c == nil || ns != "" && c.NS != ns {
 		return BeatResult{Code: core.NotFound}
 	}
-	s.timer.noteRefusal(epoch)
+	s.timer.NoteRefusal(epoch)
 	if slot, ok := s.leases.FindID(c.NS, c.ID); ok {
 		return BeatResult{Code: core.Superseded, Current: s.leases.At(slot).Epoch}
 	}

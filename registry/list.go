@@ -296,13 +296,13 @@ func (r *Replica) Rows(q Query, mono time.Duration, rows []Row) ([]Row, Page) {
 	if !some {
 		return rows, Page{}
 	}
-	now := r.deadlines.read(mono)
+	now := r.expiry.Read(mono)
 	l := listing{state: r.State, query: &q, budget: candidatesMax}
 	l.addLease = func(slot uint32) {
 		rows = append(rows, Row{})
 		row := &rows[len(rows)-1]
 		r.fillRow(row, slot)
-		row.RemainingMS = r.deadlines.remainingFrom(slot, now)
+		row.RemainingMS = r.expiry.RemainingAt(slot, now)
 		row.Flapping = r.Flapping(row.NS, row.ID(), q.Now)
 	}
 	l.visitPostings(set)

@@ -25,7 +25,7 @@ func TestReadersRunSideBySide(t *testing.T) {
 			for _, l := range page.Leases {
 				b.r.Leases().Get("default", l.ID)
 				b.r.Leases().Holder(l.Epoch)
-				b.r.Remaining(l.Slot, 0)
+				b.r.Expiry().Remaining(l.Slot, 0)
 			}
 			b.r.Services("default", "", 1000)
 			b.r.Certificate("default", "nobody")

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -208,12 +209,12 @@ func TestRestartVoidsTheJudgements(t *testing.T) {
 	b.restart(disk, Restoration{ClusterID: "c"})
 	disk.flush(b.r.State)
 	disk.renewals = b.r.Renewals()
-	expire := &Expire{Term: 1, Burials: []Burial{{Epoch: epoch}}}
+	expire := &Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: epoch}}}
 	for range 2 { // after the entry, and after another start of the process
 		if r, _ := b.applyOne(expire); r.Code != core.WrongTerm || b.r.Leases().Len() != 1 {
 			t.Fatalf("an old judgement: %+v", r)
 		}
-		if r, _ := b.applyOne(&Hold{Term: 1, NS: "ns", MaxMS: 1, RestMS: 1, Burials: expire.Burials}); r.Code != core.WrongTerm {
+		if r, _ := b.applyOne(&Hold{Term: 1, NS: "ns", MaxMS: 1, RestMS: 1, Expirations: expire.Expirations}); r.Code != core.WrongTerm {
 			t.Fatalf("an old hold: %+v", r)
 		}
 		var err error
@@ -222,7 +223,7 @@ func TestRestartVoidsTheJudgements(t *testing.T) {
 		}
 	}
 	b.applyOne(&Serve{Term: 1, ClusterID: "c"})
-	if r, _ := b.applyOne(expire); r.Buried != 1 {
+	if r, _ := b.applyOne(expire); r.Affected != 1 {
 		t.Fatalf("the judge of after: %+v", r)
 	}
 }

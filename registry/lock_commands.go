@@ -64,9 +64,9 @@ func (c *Contend) apply(s *State) Result {
 // lease again.
 func (s *State) markContender(epoch uint64) {
 	slot, _ := s.leases.FindEpoch(epoch)
-	s.timer.stopLease(slot)
+	s.timer.Stop(slot)
 	s.leases.MarkContender(slot)
-	s.timer.startLease(slot, s.leases.At(slot).TTL)
+	s.timer.Start(slot, s.leases.At(slot).TTL)
 }
 
 // endContender takes a lease that has ended out of its lock, if it has one. A holder has

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/lock"
 	"github.com/rollcall/rollcall/registry/policy"
@@ -76,7 +77,7 @@ func TestLockPassesInOrderOnReleaseAndExpiry(t *testing.T) {
 		t.Errorf("the handover wakes %v, want %v", out.Locks, want)
 	}
 	b.wantLock("y | x |")
-	b.entry(&Expire{Term: 1, Burials: []Burial{{Epoch: first + 1}}})
+	b.entry(&Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: first + 1}}})
 	b.wantLock("x | |")
 	b.entry(&Leave{NS: "ns", ID: "job:x", Epoch: first + 2})
 	if l := b.r.Locks().Status("ns", "job", 1); l.Version != 0 || b.r.locks.Len() != 0 {
@@ -102,8 +103,8 @@ func TestSlotStaysBlockedUnlessItsHolderHasStopped(t *testing.T) {
 			b.reload()
 			b.passTime(7 * time.Second) // and one more for its entry
 			b.wantLock("| b | a")
-			for b.r.Tick(b.mono); !b.r.Overdue(b.mono); b.r.Tick(b.mono) {
-				if b.mono += TickEvery; b.mono > time.Minute {
+			for b.r.Expiry().Tick(b.mono); !b.r.NeedsEntry(b.mono); b.r.Expiry().Tick(b.mono) {
+				if b.mono += expiry.TickEvery; b.mono > time.Minute {
 					t.Fatal("the leader never proposes an entry that frees the slot")
 				}
 			}
@@ -195,20 +196,18 @@ func TestBlockedSlotsCountAgainstQuotas(t *testing.T) {
 
 func TestContendersAreNeverHeld(t *testing.T) {
 	b := newLockBench(t)
-	b.r.Protect([]Protection{{NS: "ns", Window: time.Minute}})
+	b.r.Expiry().Protect([]expiry.Protection{{NS: "ns", Window: time.Minute}})
 	holder, plain := b.contend(1, "a"), b.grant("plain")
 	for epoch, want := range map[uint64]bool{holder: false, plain: true} {
 		slot, _ := b.r.leases.FindEpoch(epoch)
-		r, _ := b.applyOne(&Hold{Term: 1, NS: "ns", MaxMS: 60_000, Burials: []Burial{{Epoch: epoch}}})
-		if b.r.deadlines.guard.protects(slot) != want || (r.Buried == 1) != want {
-			t.Errorf("epoch %d: held %d, want %v", epoch, r.Buried, want)
+		r, _ := b.applyOne(&Hold{Term: 1, NS: "ns", MaxMS: 60_000, Expirations: []expiry.Expiration{{Epoch: epoch}}})
+		if expiry.IsProtected(b.r.expiry, slot) != want || (r.Affected == 1) != want {
+			t.Errorf("epoch %d: held %d, want %v", epoch, r.Affected, want)
 		}
 	}
-	guard := b.r.deadlines.guard
-	scope := guard.scopeOf(serviceName{ns: "ns"})
-	living, _ := guard.countLeases(scope)
-	b.entry(&Expire{Term: 1, Burials: []Burial{{Epoch: holder}}})
-	if expired := scope.expired.sum(b.r.core.ClusterMS); living != 1 || expired != 0 {
+	living, _ := expiry.AuditScope(b.r.expiry, "ns", "")
+	b.entry(&Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: holder}}})
+	if _, expired := expiry.AuditScope(b.r.expiry, "ns", ""); living != 1 || expired != 0 {
 		t.Errorf("the protection counts %d living and %d expired leases", living, expired)
 	}
 }
@@ -296,7 +295,7 @@ func drawLockCommand(t *rapid.T, s *State) Command {
 		l.Epoch = ended.Epoch
 	}
 	return rapid.SampledFrom([]Command{
-		c, c, c, c, &c.Grant, &Leave{NS: "ns", ID: id, Epoch: l.Epoch}, &Evict{NS: "ns", ID: id}, &Expire{Term: 1, Burials: []Burial{{Epoch: l.Epoch}}},
+		c, c, c, c, &c.Grant, &Leave{NS: "ns", ID: id, Epoch: l.Epoch}, &Evict{NS: "ns", ID: id}, &Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: l.Epoch}}},
 		&Patch{NS: "ns", ID: id, Epoch: l.Epoch, Port: new(uint16(c.Limit))},
 	}).Draw(t, "command")
 }

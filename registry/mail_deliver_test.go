@@ -321,10 +321,10 @@ func TestCatchingUpTakesSteps(t *testing.T) {
 	b.r.mail.LimitCatchUp(1)
 	drain := func() {
 		t.Helper()
-		if !b.r.Overdue(0) {
+		if !b.r.NeedsEntry(0) {
 			t.Fatal("no work is left for later entries")
 		}
-		for b.r.Overdue(0) {
+		for b.r.NeedsEntry(0) {
 			b.entry()
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/mail"
 )
 
@@ -177,11 +178,11 @@ func TestExpiryIsBounded(t *testing.T) {
 
 func TestClusterNow(t *testing.T) {
 	b := newBench(t)
-	b.r.Tick(0)
+	b.r.Expiry().Tick(0)
 	tick := func(d time.Duration) {
 		for end := b.mono + d; b.mono < end; {
-			b.mono += TickEvery
-			b.r.Tick(b.mono)
+			b.mono += expiry.TickEvery
+			b.r.Expiry().Tick(b.mono)
 		}
 	}
 	short := newSend(1)
@@ -189,18 +190,18 @@ func TestClusterNow(t *testing.T) {
 	b.send(short)
 	sent := b.r.core.ClusterMS
 	tick(1980 * time.Millisecond)
-	if b.r.Overdue(b.mono) {
+	if b.r.NeedsEntry(b.mono) {
 		t.Error("overdue too early")
 	}
-	tick(TickEvery)
-	if !b.r.Overdue(b.mono) {
+	tick(expiry.TickEvery)
+	if !b.r.NeedsEntry(b.mono) {
 		t.Error("not overdue")
 	}
 	if got := b.r.ClusterNow(b.mono + 7*time.Millisecond); got != sent+2007 {
 		t.Errorf("%d ms after", got-sent)
 	}
 	tick(time.Minute)
-	if got := b.r.ClusterNow(b.mono); got != sent+aheadMax {
+	if got := b.r.ClusterNow(b.mono); got != sent+maxAheadMS {
 		t.Errorf("runs ahead by %d ms", got-sent)
 	}
 	b.entry()
@@ -208,16 +209,16 @@ func TestClusterNow(t *testing.T) {
 		t.Errorf("right after an entry %d ms ahead", got-b.r.core.ClusterMS)
 	}
 	b.passTime(time.Second)
-	if b.state(1) != "expired" || b.r.Overdue(b.mono) {
-		t.Errorf("it is %s, overdue %v", b.state(1), b.r.Overdue(b.mono))
+	if b.state(1) != "expired" || b.r.NeedsEntry(b.mono) {
+		t.Errorf("it is %s, overdue %v", b.state(1), b.r.NeedsEntry(b.mono))
 	}
 	b.limits(mail.Limits{TombstoneMS: 1000})
 	tick(900 * time.Millisecond)
-	if b.r.Overdue(b.mono) {
+	if b.r.NeedsEntry(b.mono) {
 		t.Error("a tombstone is worth an entry too early")
 	}
 	tick(time.Second)
-	if !b.r.Overdue(b.mono) {
+	if !b.r.NeedsEntry(b.mono) {
 		t.Error("a tombstone is kept too long")
 	}
 }

@@ -9,7 +9,7 @@ import "time"
 // shortens their age until the excess is too old, and afterwards restores it. Every rules level applies that
 // alike. A lower Limits.TotalBytes would trim them too, but would also refuse messages that fit the disk.
 func (r *Replica) FitTombstones(mono time.Duration, configured Retention, capacity uint64) *Serve {
-	term, serving := r.Serving()
+	term, serving := r.expiry.Serving()
 	if !serving {
 		return nil
 	}

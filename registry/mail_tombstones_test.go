@@ -111,7 +111,7 @@ func TestOnlyAServingLeaderFitsTombstones(t *testing.T) {
 		t.Errorf("on a large disk: got %+v, want no command", got)
 	}
 
-	b.r.Depose()
+	b.r.Expiry().Depose()
 	if got := b.r.FitTombstones(b.mono, Retention{}, 1); got != nil {
 		t.Errorf("on a follower: got %+v, want no command", got)
 	}

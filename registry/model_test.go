@@ -346,7 +346,7 @@ func (m *model) expire(c *Expire) answer {
 		return m.say(core.WrongTerm)
 	}
 	buried := 0
-	for _, b := range c.Burials {
+	for _, b := range c.Expirations {
 		if l := m.byEpoch(b.Epoch); l != nil && l.Seq == b.Seq {
 			m.next()
 			m.end(l, lease.CauseExpired)
@@ -421,7 +421,7 @@ func TestStateIsTheModel(t *testing.T) {
 func compare(t *rapid.T, out Outcome, want answer) {
 	r := out.Results[0]
 	got := answer{
-		code: r.Code, revision: r.Revision, current: r.CurrentEpoch, seq: r.CurrentSeq, buried: r.Buried,
+		code: r.Code, revision: r.Revision, current: r.CurrentEpoch, seq: r.CurrentSeq, buried: r.Affected,
 		replaced: r.ReplacedEpoch, created: r.Created, silent: len(out.Events) == 0,
 	}
 	if r.Lease != nil {
@@ -430,7 +430,7 @@ func compare(t *rapid.T, out Outcome, want answer) {
 	if r.EndRecord != nil {
 		got.ended = r.EndRecord.Epoch
 	}
-	if len(out.Events) > 0 && r.Buried == 0 {
+	if len(out.Events) > 0 && r.Affected == 0 {
 		got.event = out.Events[0].Type
 	}
 	for _, b := range r.Beats {
@@ -526,7 +526,7 @@ func (m *model) hold(c *Hold) answer {
 		return m.say(core.WrongTerm)
 	}
 	held := 0
-	for _, b := range c.Burials {
+	for _, b := range c.Expirations {
 		l := m.byEpoch(b.Epoch)
 		if l == nil || m.contenders[b.Epoch] != nil || l.Seq != b.Seq || l.State == lease.Held || l.NS != c.NS || c.Service != "" && l.Spec.Service != c.Service {
 			continue

@@ -184,8 +184,8 @@ func (s *State) updatePinged(slot uint32, g *Grant) *lease.Lease {
 
 // restartPinged tells the timer that the last ping or the TTL of a lease has changed.
 func (s *State) restartPinged(slot uint32) {
-	s.timer.stopLease(slot)
-	s.timer.startLease(slot, s.leases.At(slot).TTL)
+	s.timer.Stop(slot)
+	s.timer.Start(slot, s.leases.At(slot).TTL)
 }
 
 // recentBackupMS is the age up to which a backup counts as complete. Moving a cluster by a backup

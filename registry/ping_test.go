@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/policy"
 )
@@ -37,7 +38,7 @@ type pingBench struct {
 
 func newPingBench(t testing.TB) *pingBench {
 	b := &pingBench{tickingBench: &tickingBench{bench: newBench(t)}, disk: disk{records: make(map[string][]byte)}}
-	b.r.Tick(0)
+	b.r.Expiry().Tick(0)
 	b.elect()
 	b.commit(&SetRules{Level: core.LatestRules})
 	return b
@@ -67,7 +68,7 @@ func (b *pingBench) ping(c Ping) (Result, string) {
 // elect begins a new term.
 func (b *pingBench) elect() {
 	b.at.Term++
-	b.r.Lead(b.at.Term)
+	b.r.Expiry().Lead(b.at.Term)
 	b.commit(&Serve{Term: b.at.Term, ClusterID: "c"})
 }
 
@@ -78,13 +79,13 @@ func (b *pingBench) restart() {
 		b.t.Fatal(err)
 	}
 	b.r = r
-	b.r.Tick(b.mono)
+	b.r.Expiry().Tick(b.mono)
 	b.elect()
 }
 
 // follow applies the entries of another leader that ran for d, in no time, as after a partition.
 func (b *pingBench) follow(d time.Duration) {
-	b.r.Depose()
+	b.r.Expiry().Depose()
 	for ; d > 0; d -= advanceMax * ms {
 		b.stamped = b.mono - min(d, advanceMax*ms)
 		b.commit(&Check{})
@@ -93,7 +94,7 @@ func (b *pingBench) follow(d time.Duration) {
 
 // lead serves for d with an entry every second, and stops early when a lease is due.
 func (b *pingBench) lead(d time.Duration) (passed time.Duration, x *Expire) {
-	for ; passed < d && x == nil; passed += TickEvery {
+	for ; passed < d && x == nil; passed += expiry.TickEvery {
 		if x = b.tick(); b.mono-b.stamped >= time.Second {
 			b.commit(&Check{})
 		}
@@ -230,7 +231,7 @@ func TestPingsAndEpochsDoNotMix(t *testing.T) {
 	out := b.commit(
 		&RenewNamed{"ns", "job", epoch, 1},
 		&Grant{NS: "ns", ID: "child", Spec: lease.Spec{Parent: lease.Parent{ID: "job", Epoch: epoch}}},
-		&Hold{Term: b.at.Term, NS: "ns", MaxMS: 1000, Burials: []Burial{{Epoch: epoch}}},
+		&Hold{Term: b.at.Term, NS: "ns", MaxMS: 1000, Expirations: []expiry.Expiration{{Epoch: epoch}}},
 	)
 	if out.Results[0].Code != core.NeedsPing || out.Results[1].Code != core.BadParent || len(out.Events) > 0 {
 		t.Errorf("a heartbeat, a child and a hold: %+v", out)
@@ -247,7 +248,7 @@ func TestPingBeforeItsExpireWins(t *testing.T) {
 	}
 	passed, x := b.lead(time.Minute)
 	b.checkBetween(passed, 5100*ms, slack)
-	if out := b.commit(x); len(out.Events) != 1 || b.r.deadlines.pings.Len() > 0 {
+	if out := b.commit(x); len(out.Events) != 1 || expiry.Audit(b.r.expiry).Pings > 0 {
 		t.Errorf("events %+v", out.Events)
 	}
 }
@@ -270,12 +271,12 @@ func TestPingedLeaseKeepsItsAge(t *testing.T) {
 			b.restart()
 		}
 		left := rest + (ttl-rest)%(days*time.Second)
-		if l, _ := b.r.Leases().Get("ns", "job"); b.r.Remaining(l.Slot, b.mono) != left.Milliseconds() || l.Seq != 1 || l.RenewedAt != r.Lease.RenewedAt {
-			t.Errorf("TTL %v: %d ms remain of %+v", ttl, b.r.Remaining(l.Slot, b.mono), l)
+		if l, _ := b.r.Leases().Get("ns", "job"); b.r.Expiry().Remaining(l.Slot, b.mono) != left.Milliseconds() || l.Seq != 1 || l.RenewedAt != r.Lease.RenewedAt {
+			t.Errorf("TTL %v: %d ms remain of %+v", ttl, b.r.Expiry().Remaining(l.Slot, b.mono), l)
 		}
 		passed, x := b.lead(time.Hour)
 		b.checkBetween(passed, left+100*ms, slack)
-		if got := x.Burials[0]; got.OverdueMS > 200 || got.AgeMS != uint32(ttl/ms)+got.OverdueMS {
+		if got := x.Expirations[0]; got.OverdueMS > 200 || got.AgeMS != uint32(ttl/ms)+got.OverdueMS {
 			t.Errorf("TTL %v: %+v", ttl, got)
 		}
 	}
@@ -290,7 +291,10 @@ func TestGraceOfPingedLeaseIsBounded(t *testing.T) {
 		"one failover": {func(*pingBench) {}, time.Minute},
 		"failovers":    {(*pingBench).elect, 2 * time.Minute},
 		"restarts":     {(*pingBench).restart, 2 * time.Minute},
-		"stalls":       {func(b *pingBench) { b.r.Obstruct(b.mono, true); b.r.Obstruct(b.mono, false) }, 2 * time.Minute},
+		"stalls": {func(b *pingBench) {
+			b.r.Expiry().SetCommitStall(b.mono, true)
+			b.r.Expiry().SetCommitStall(b.mono, false)
+		}, 2 * time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newPingBench(t)
@@ -312,7 +316,7 @@ func TestPingedLeasesAreNeitherHeldNorSilent(t *testing.T) {
 	for i := range 40 {
 		f.apply(&Ping{NS: "ns", ID: fmt.Sprint("job-", i), TTL: 400, Service: new("web")})
 	}
-	if living, _ := f.r.deadlines.guard.countLeases(f.r.deadlines.guard.scopeOf(third.scope())); living != 20 {
+	if living, _ := expiry.AuditScope(f.r.expiry, third.NS, third.Service); living != 20 {
 		t.Errorf("the protected population is %d", living)
 	}
 	f.tickingBench.runFor(300 * ms)
@@ -321,12 +325,12 @@ func TestPingedLeasesAreNeitherHeldNorSilent(t *testing.T) {
 	}
 	_, x := f.runUntilDue(time.Second) // fails on a hold
 	if f.apply(x); f.r.Leases().HasPinged() {
-		t.Errorf("%d of 40 expired", len(x.Burials))
+		t.Errorf("%d of 40 expired", len(x.Expirations))
 	}
 	for _, epoch := range f.epochs[1:] {
 		f.apply(&Renew{Beats: Beats{}.Append(epoch, 1)})
 	}
-	if _, x := f.runUntilDue(time.Second); len(x.Burials) != 1 { // the jobs do not count as its silent peers
+	if _, x := f.runUntilDue(time.Second); len(x.Expirations) != 1 { // the jobs do not count as its silent peers
 		t.Errorf("due: %+v", x)
 	}
 }
@@ -352,8 +356,8 @@ func TestPingsSurviveRestarts(t *testing.T) {
 			rt.Fatal(err)
 		}
 		for _, r := range []*Replica{b.r, again} {
-			if r.deadlines.pings.Len() != len(b.r.leases.Pings()) {
-				rt.Fatalf("%d deadlines of %d pinged leases", r.deadlines.pings.Len(), len(b.r.leases.Pings()))
+			if expiry.Audit(r.expiry).Pings != len(b.r.leases.Pings()) {
+				rt.Fatalf("%d deadlines of %d pinged leases", expiry.Audit(r.expiry).Pings, len(b.r.leases.Pings()))
 			}
 		}
 	})

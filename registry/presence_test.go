@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/internal/owners"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
@@ -65,8 +66,10 @@ func TestChildrenEndForTheCauseOfTheirParent(t *testing.T) {
 	for want, end := range map[string]func(*lease.Lease) Command{
 		"left p, left c":       func(p *lease.Lease) Command { return &Leave{NS: "ns", ID: "p", Epoch: p.Epoch} },
 		"evicted p, evicted c": func(*lease.Lease) Command { return &Evict{NS: "ns", ID: "p"} },
-		"expired p, expired c": func(p *lease.Lease) Command { return &Expire{Term: 1, Burials: []Burial{{Epoch: p.Epoch}}} },
-		"replaced p, left c":   func(*lease.Lease) Command { return deviceOf("", "p") },
+		"expired p, expired c": func(p *lease.Lease) Command {
+			return &Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: p.Epoch}}}
+		},
+		"replaced p, left c": func(*lease.Lease) Command { return deviceOf("", "p") },
 	} {
 		b := newPresenceBench(t)
 		parent := b.mustGrant(deviceOf("", "p"))
@@ -90,7 +93,7 @@ func TestCascadeSurvivesALoadAndSparesAChildThatWasRegisteredAgain(t *testing.T)
 	}
 	b.entry(batch)
 	fresh := b.mustGrant(deviceOf("", "gateway"))
-	if got := b.r.Count("ns", "sensors").Leases; got != cascadeStep+2 || !b.r.Overdue(0) {
+	if got := b.r.Count("ns", "sensors").Leases; got != cascadeStep+2 || !b.r.NeedsEntry(0) {
 		t.Fatalf("%d children after one step", got)
 	}
 	b.reload()
@@ -113,7 +116,7 @@ func TestParentsEndRecordOutlastsItsChildren(t *testing.T) {
 					batch.Grants = append(batch.Grants, *childOf(parent, fmt.Sprint("d", i), "sensors"))
 				}
 				b.entry(batch)
-				b.entry(&Expire{Term: 1, Burials: []Burial{{Epoch: parent.Epoch}}})
+				b.entry(&Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: parent.Epoch}}})
 				b.r.core.ClusterMS += 10
 				b.entry(deviceOf("", "other"), &Evict{NS: "ns", ID: "other"})
 				b.entry()
@@ -182,7 +185,7 @@ func TestChildLivesByItsParentsHeartbeatsOrItsOwnTTL(t *testing.T) {
 	f.runFor(5 * time.Second)
 	member, alive := f.r.Leases().Get("ns", "member")
 	own, _ := f.r.Leases().Get("ns", "w0000")
-	if !alive || member.TTL != own.TTL || member.RenewedAt != own.RenewedAt || f.r.Remaining(member.Slot, f.mono) != f.r.Remaining(own.Slot, f.mono) {
+	if !alive || member.TTL != own.TTL || member.RenewedAt != own.RenewedAt || f.r.Expiry().Remaining(member.Slot, f.mono) != f.r.Expiry().Remaining(own.Slot, f.mono) {
 		t.Errorf("the child is %+v beside %+v", member, own)
 	}
 	if ended, _ := f.r.Certificate("ns", "flag"); ended.Cause != lease.CauseExpired || ended.WithParent {
@@ -226,7 +229,7 @@ func TestOwnerIsOnlineWhileItHasADevice(t *testing.T) {
 	}
 	b.wantEvents("left tab, left m2", &Leave{NS: "ns", ID: "tab", Epoch: tab.Epoch})
 	left := b.wall
-	events := b.wantEvents("expired phone last, expired m1", &Expire{Term: 1, Burials: []Burial{{Epoch: phone.Epoch}}})
+	events := b.wantEvents("expired phone last, expired m1", &Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: phone.Epoch}}})
 	b.reload()
 	if got := b.r.Presence("ns", "ann"); got != (Presence{LastSeen: left}) || events[0].LastSeen != left {
 		t.Errorf("%+v, want the time when the tab left, %d, since the phone was silent before", got, left)
@@ -243,7 +246,7 @@ func TestDeviceBehindAGatewayWasLastSeenWithIt(t *testing.T) {
 	b.wantEvents("registered phone first", c)
 	b.beat(gateway.Epoch, 1)
 	heard := b.wall
-	b.wantEvents("expired gateway, expired phone last", &Expire{Term: 1, Burials: []Burial{{Epoch: gateway.Epoch, Seq: 1}}})
+	b.wantEvents("expired gateway, expired phone last", &Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: gateway.Epoch, Seq: 1}}})
 	if got := b.r.Presence("ns", "ann").LastSeen; got != heard {
 		t.Errorf("last seen at %d, want %d", got, heard)
 	}
@@ -306,14 +309,14 @@ func TestLeaveIdleSparesARenewedLease(t *testing.T) {
 func drawPresenceCommand(t *rapid.T, s *State) Command {
 	id := rapid.SampledFrom([]string{"a", "b", "c", "d", "e"})
 	l, _ := s.Leases().Get("ns", id.Draw(t, "lease"))
-	burial := []Burial{{Epoch: l.Epoch, Seq: l.Seq}}
+	burial := []expiry.Expiration{{Epoch: l.Epoch, Seq: l.Seq}}
 	switch rapid.IntRange(0, 11).Draw(t, "command") {
 	case 0:
 		return &LeaveIdle{Leave: Leave{NS: "ns", ID: l.ID, Epoch: l.Epoch}, Seq: l.Seq}
 	case 1:
-		return &Expire{Term: 1, Burials: burial}
+		return &Expire{Term: 1, Expirations: burial}
 	case 2:
-		return &Hold{Term: 1, NS: "ns", Reason: "why", MaxMS: 1 << 20, Burials: burial}
+		return &Hold{Term: 1, NS: "ns", Reason: "why", MaxMS: 1 << 20, Expirations: burial}
 	case 3:
 		return &Renew{Beats: Beats{}.Append(l.Epoch, l.Seq+1)}
 	case 4:

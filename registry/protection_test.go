@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
@@ -33,12 +34,12 @@ type sighting struct {
 
 // third protects service web: if more than 30 % fall silent, the others are held for at
 // most 2 s.
-var third = Protection{NS: "ns", Service: "web", Threshold: 0.3, MinPopulation: 20, MaxHold: 2 * time.Second, Window: time.Minute}
+var third = expiry.Protection{NS: "ns", Service: "web", Threshold: 0.3, MinPopulation: 20, MaxHold: 2 * time.Second, Window: time.Minute}
 
-func newFleet(t *testing.T, n int, rules ...Protection) *fleet {
+func newFleet(t *testing.T, n int, rules ...expiry.Protection) *fleet {
 	t.Helper()
 	f := &fleet{tickingBench: newTickingBench(t), silent: make([]bool, n), seqs: make([]uint64, n), limit: 100}
-	f.r.Protect(rules)
+	f.r.Expiry().Protect(rules)
 	for i := range n {
 		f.grantLease(i, "web")
 	}
@@ -56,7 +57,7 @@ func (f *fleet) grantLease(i int, service string) {
 func (f *fleet) apply(commands ...Command) Outcome {
 	f.t.Helper()
 	f.at.Index++
-	e := Entry{Wall: f.mono.Milliseconds(), Advance: uint32((f.mono - f.last) / ms), Proposer: f.r.deadlines.node, Commands: commands}
+	e := Entry{Wall: f.mono.Milliseconds(), Advance: uint32((f.mono - f.last) / ms), Proposer: expiry.Audit(f.r.expiry).Node, Commands: commands}
 	f.last = f.mono
 	for _, r := range f.others {
 		r.Apply(f.at, &e, f.mono)
@@ -74,11 +75,11 @@ func (f *fleet) decide() (decisions []Command) {
 	if f.mono%(300*ms) == 0 {
 		f.renew()
 	}
-	f.mono += TickEvery
+	f.mono += expiry.TickEvery
 	for _, r := range f.others {
-		r.Tick(f.mono)
+		r.Expiry().Tick(f.mono)
 	}
-	f.r.Tick(f.mono)
+	f.r.Expiry().Tick(f.mono)
 	x, holds := judge(f.r, f.mono, f.limit, nil)
 	if x != nil {
 		decisions = append(decisions, x)
@@ -88,7 +89,7 @@ func (f *fleet) decide() (decisions []Command) {
 	}
 	total := 0
 	for _, c := range decisions {
-		total += len(BurialsOf(c))
+		total += len(ExpirationsOf(c))
 	}
 	if total > f.limit {
 		f.t.Fatalf("decided about %d at once", total)
@@ -164,17 +165,17 @@ func TestGuardHoldsBeyondTheThreshold(t *testing.T) {
 	for _, tt := range []struct {
 		name         string
 		n, silent    int
-		rules        []Protection
+		rules        []expiry.Protection
 		held, buried int
 	}{
 		{"no rule", 100, 100, nil, 0, 100},
-		{"a rule of others", 100, 100, []Protection{{NS: "ns", Service: "db", Threshold: 0.1, MinPopulation: 1, MaxHold: time.Hour, Window: time.Minute}}, 0, 100},
-		{"at the threshold", 100, 30, []Protection{third}, 0, 30},
-		{"beyond it", 100, 31, []Protection{third}, 31, 0},
-		{"all", 100, 100, []Protection{third}, 100, 0},
-		{"a small population", 19, 19, []Protection{third}, 0, 19},
-		{"of the whole namespace", 100, 50, []Protection{{NS: "ns", Threshold: 0.3, MinPopulation: 20, MaxHold: 2 * time.Second, Window: time.Minute}}, 50, 0},
-		{"more than one decision may bury", 1000, 600, []Protection{third}, 600, 0},
+		{"a rule of others", 100, 100, []expiry.Protection{{NS: "ns", Service: "db", Threshold: 0.1, MinPopulation: 1, MaxHold: time.Hour, Window: time.Minute}}, 0, 100},
+		{"at the threshold", 100, 30, []expiry.Protection{third}, 0, 30},
+		{"beyond it", 100, 31, []expiry.Protection{third}, 31, 0},
+		{"all", 100, 100, []expiry.Protection{third}, 100, 0},
+		{"a small population", 19, 19, []expiry.Protection{third}, 0, 19},
+		{"of the whole namespace", 100, 50, []expiry.Protection{{NS: "ns", Threshold: 0.3, MinPopulation: 20, MaxHold: 2 * time.Second, Window: time.Minute}}, 50, 0},
+		{"more than one decision may bury", 1000, 600, []expiry.Protection{third}, 600, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFleet(t, tt.n, tt.rules...)
@@ -189,7 +190,7 @@ func TestGuardThatNeverTripsChangesNothing(t *testing.T) {
 	careful := third
 	careful.MinPopulation = 1000
 	var seen [][]sighting
-	for _, rules := range [][]Protection{nil, {careful}} {
+	for _, rules := range [][]expiry.Protection{nil, {careful}} {
 		f := newFleet(t, 100, rules...)
 		for i := range 100 {
 			f.silent[i] = true
@@ -257,7 +258,7 @@ func TestHoldEndsAfterItsLongest(t *testing.T) {
 	f.runFor(1500 * ms)
 	f.checkCounts(40, 0, 0)
 	begun := f.seen[len(f.seen)-1].at
-	f.runFor(begun + third.MaxHold - f.mono - TickEvery)
+	f.runFor(begun + third.MaxHold - f.mono - expiry.TickEvery)
 	f.checkCounts(40, 0, 0)
 	f.runFor(repeatMS*ms + slack)
 	f.checkCounts(40, 40, 0)
@@ -307,8 +308,8 @@ func TestAReleasedHoldBuriesAsUsual(t *testing.T) {
 	f.setSilent(0, 40, true)
 	f.runFor(5 * time.Second)
 	f.checkCounts(40, 0, 0)
-	if r := f.apply(&Release{"ns", "web"}).Results[0]; r.Buried != 40 {
-		t.Fatalf("released %d", r.Buried)
+	if r := f.apply(&Release{"ns", "web"}).Results[0]; r.Affected != 40 {
+		t.Fatalf("released %d", r.Affected)
 	}
 	f.runFor(repeatMS*ms + slack)
 	f.checkCounts(40, 40, 0)
@@ -324,8 +325,8 @@ func TestHoldOutlivesItsLeader(t *testing.T) {
 	f := newFleet(t, 100, long)
 	f.setSilent(0, 40, true)
 	next := NewReplica("n2")
-	next.Protect([]Protection{long})
-	next.Tick(f.mono)
+	next.Expiry().Protect([]expiry.Protection{long})
+	next.Expiry().Tick(f.mono)
 	d := &disk{records: make(map[string][]byte)}
 	d.flush(f.r.State)
 	for name, value := range d.records {
@@ -341,11 +342,11 @@ func TestHoldOutlivesItsLeader(t *testing.T) {
 	f.checkCounts(40, 0, 0)
 	begun := f.seen[len(f.seen)-1].at
 
-	f.r.Depose()
+	f.r.Expiry().Depose()
 	f.r, f.others, f.at.Term = next, []*Replica{f.r}, 2
-	f.r.Lead(2)
+	f.r.Expiry().Lead(2)
 	f.apply(&Serve{Term: 2, ClusterID: "c"})
-	f.runFor(begun + long.MaxHold - f.mono - TickEvery)
+	f.runFor(begun + long.MaxHold - f.mono - expiry.TickEvery)
 	f.checkCounts(40, 0, 0)
 	f.runFor(repeatMS*ms + slack)
 	f.checkCounts(40, 40, 0)
@@ -359,7 +360,7 @@ func TestNoRuleNoHold(t *testing.T) {
 	f.setSilent(0, 40, true)
 	f.runFor(2 * time.Second)
 	f.checkCounts(40, 0, 0)
-	f.r.Protect(nil)
+	f.r.Expiry().Protect(nil)
 	f.runFor(repeatMS*ms + slack)
 	f.checkCounts(40, 40, 0)
 }
@@ -372,7 +373,7 @@ func TestGuardWaitsForItsDecision(t *testing.T) {
 	f.runFor(320 * ms)
 	f.setSilent(20, 40, true)
 	first := f.nextDecision()
-	if x, ok := first[0].(*Expire); !ok || len(x.Burials) != 20 {
+	if x, ok := first[0].(*Expire); !ok || len(x.Expirations) != 20 {
 		t.Fatalf("decided %+v", first)
 	}
 	decided := f.mono
@@ -394,7 +395,7 @@ func TestGuardWaitsForItsDecision(t *testing.T) {
 }
 
 func TestServiceWithItsOwnRuleIsNotCountedWithItsNamespace(t *testing.T) {
-	whole := Protection{NS: "ns", Threshold: 0.3, MinPopulation: 20, MaxHold: time.Minute, Window: time.Minute}
+	whole := expiry.Protection{NS: "ns", Threshold: 0.3, MinPopulation: 20, MaxHold: time.Minute, Window: time.Minute}
 	own := third
 	own.MinPopulation = 1000
 	f := newFleet(t, 100, whole, own)
@@ -408,26 +409,4 @@ func TestServiceWithItsOwnRuleIsNotCountedWithItsNamespace(t *testing.T) {
 	f.setSilent(0, 100, true) // all of web, whose rule does not trip
 	f.runFor(2 * time.Second)
 	f.checkCounts(13, 100, 0)
-}
-
-func TestWindowSlides(t *testing.T) {
-	w := newWindow(20 * time.Second)
-	w.add(100_000)
-	w.add(109_000)
-	for _, tt := range []struct {
-		at   uint64
-		want int
-	}{{109_000, 2}, {50_000, 2}, {120_999, 2}, {121_000, 1}, {129_999, 1}, {130_000, 0}, {1 << 60, 0}} {
-		if got := w.sum(tt.at); got != tt.want {
-			t.Errorf("at %d ms: %d, want %d", tt.at, got, tt.want)
-		}
-	}
-}
-
-func TestVeryManyHeldAreLookedAtLessOften(t *testing.T) {
-	for held, want := range map[int]LeaseTime{0: repeatMS, 50_000: repeatMS, 1_000_000: 10_000} {
-		if got := (&scope{held: held}).recheckAfter(); got != want {
-			t.Errorf("of %d held each is looked at every %d ms, want %d", held, got, want)
-		}
-	}
 }

@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // tickOrRest is tick after a rest, if the replica allows one.
 func (c *tickingBench) tickOrRest() *Expire {
-	if c.r.Rest(c.mono) {
-		c.mono += RestEvery - TickEvery
+	if c.r.Expiry().Rest(c.mono, c.r.NeedsEntry) {
+		c.mono += expiry.RestEvery - expiry.TickEvery
 	}
 	return c.tick()
 }
@@ -30,7 +31,7 @@ func TestRestDelaysNoExpiry(t *testing.T) {
 			ticks := 1
 			for ; c.tickOrRest() == nil && c.mono < time.Minute; ticks++ {
 			}
-			c.checkBetween(c.mono, want+100*ms, slack-TickEvery)
+			c.checkBetween(c.mono, want+100*ms, slack-expiry.TickEvery)
 			if ticks > 50 {
 				t.Errorf("%d ticks in %v", ticks, c.mono)
 			}
@@ -47,29 +48,29 @@ func TestRenewedLeasesDoNotEndARest(t *testing.T) {
 	for i := range 600 {
 		c.beat(epochs[i%30], uint64(i+1))
 		if x := c.tickOrRest(); x != nil {
-			t.Fatalf("at %v due: %+v", c.mono, x.Burials)
+			t.Fatalf("at %v due: %+v", c.mono, x.Expirations)
 		}
 	}
-	if c.mono != time.Minute || c.r.Clock(c.mono) != 60_000 {
-		t.Errorf("600 ticks took %v, of which %d ms counted", c.mono, c.r.Clock(c.mono))
+	if c.mono != time.Minute || c.r.Expiry().Clock(c.mono) != 60_000 {
+		t.Errorf("600 ticks took %v, of which %d ms counted", c.mono, c.r.Expiry().Clock(c.mono))
 	}
 }
 
 func TestALateTickAfterARest(t *testing.T) {
 	for _, test := range []struct {
 		late, stall time.Duration
-		counted     LeaseTime
+		counted     expiry.LeaseTime
 		restsAgain  bool
 	}{{40 * ms, 0, 140, true}, {90 * ms, 0, 190, false}, {390 * ms, 0, 200, false}, {time.Second, time.Second, 200, false}} {
 		c := newTickingBench(t)
-		if !c.r.Rest(0) {
+		if !c.r.Expiry().Rest(0, c.r.NeedsEntry) {
 			t.Fatal("an empty replica does not rest")
 		}
-		c.mono = RestEvery + test.late
-		if stall := c.r.Tick(c.mono); stall != test.stall || c.r.Clock(c.mono) != test.counted || c.r.Rest(c.mono) != test.restsAgain {
-			t.Errorf("%+v: a stall of %v, and %d ms counted", test, stall, c.r.Clock(c.mono))
+		c.mono = expiry.RestEvery + test.late
+		if stall := c.r.Expiry().Tick(c.mono); stall != test.stall || c.r.Expiry().Clock(c.mono) != test.counted || c.r.Expiry().Rest(c.mono, c.r.NeedsEntry) != test.restsAgain {
+			t.Errorf("%+v: a stall of %v, and %d ms counted", test, stall, c.r.Expiry().Clock(c.mono))
 		}
-		if c.runFor(waryFor + TickEvery); !c.r.Rest(c.mono) {
+		if c.runFor(waryFor + expiry.TickEvery); !c.r.Expiry().Rest(c.mono, c.r.NeedsEntry) {
 			t.Errorf("%+v: no rest after %v", test, c.mono)
 		}
 	}

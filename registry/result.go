@@ -42,9 +42,9 @@ type Result struct {
 	RemainingMS int64
 	// Beats has a result for each beat of a Renew, and one for a RenewNamed.
 	Beats []BeatResult
-	// Buried is the number of leases that an Expire ended or a Hold held. For a Release
+	// Affected is the number of leases that an Expire ended or a Hold held. For a Release
 	// it is the number of held leases in its scope, which may now be buried.
-	Buried int
+	Affected int
 	// Mail is the result of a Send, an Ack, a Nack, a Requeue, a DeleteMail or a ForgetOwner.
 	Mail *mail.Effect
 	// Fanout is the result of a Deliver that was not refused.
@@ -129,7 +129,7 @@ func appendResult(dst []byte, t *Result) []byte {
 		record.Bit(t.Created, resultCreated)|record.Bit(t.EndRecord != nil, resultEndRecord)|
 		record.Bit(t.Mail != nil, resultMail)|record.Bit(t.Fanout != nil, resultFanout)|
 		record.Bit(t.Previous != nil, resultPrevious))
-	dst = record.AppendUvarints(dst, t.Revision, t.ReplacedEpoch, t.CurrentEpoch, t.CurrentSeq, uint64(t.Buried), uint64(t.Pending))
+	dst = record.AppendUvarints(dst, t.Revision, t.ReplacedEpoch, t.CurrentEpoch, t.CurrentSeq, uint64(t.Affected), uint64(t.Pending))
 	dst = binary.AppendVarint(dst, t.RemainingMS)
 	if t.Lease != nil {
 		dst = lease.AppendLease(dst, t.Lease)
@@ -155,7 +155,7 @@ func (r *reader) result() Result {
 	t.Created = carried&resultCreated != 0
 	t.Revision, t.ReplacedEpoch = r.Uvarint(), r.Uvarint()
 	t.CurrentEpoch, t.CurrentSeq = r.Uvarint(), r.Uvarint()
-	t.Buried, t.Pending = int(r.Uvarint32()), int(r.Uvarint32())
+	t.Affected, t.Pending = int(r.Uvarint32()), int(r.Uvarint32())
 	t.RemainingMS = r.Varint()
 	if carried&resultLease != 0 {
 		t.Lease = new(lease.ReadLease(&r.Reader))

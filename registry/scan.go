@@ -26,14 +26,14 @@ type SilentLease struct {
 // ScanSilent appends the silent leases of one step to found, except for held ones and children
 // that need no heartbeats. It returns the position after the step, and whether another step follows.
 func (r *Replica) ScanSilent(from int, mono time.Duration, found []SilentLease) (_ []SilentLease, next int, more bool) {
-	end, now := r.leases.Slots(), r.deadlines.read(mono)
+	end, now := r.leases.Slots(), r.expiry.Read(mono)
 	next = min(from+leaseScanStep, end)
 	for slot := uint32(from); slot < uint32(next); slot++ {
 		l := r.leases.At(slot)
 		if l.Epoch == 0 || l.State == lease.Held || l.FollowsParent() {
 			continue
 		}
-		if remaining := r.deadlines.remainingFrom(slot, now); remaining < 0 || 2*remaining < int64(l.TTL) && !l.IsPinged() {
+		if remaining := r.expiry.RemainingAt(slot, now); remaining < 0 || 2*remaining < int64(l.TTL) && !l.IsPinged() {
 			found = append(found, SilentLease{r.leases.Group(l.Group).NS(), l.ID(), l.Epoch, l.TTL, remaining})
 		}
 	}

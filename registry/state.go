@@ -70,23 +70,23 @@ type entryContext struct {
 // timer is informed when leases begin, are renewed and end. It knows the remaining time of a
 // lease, on which the state machine itself must not depend.
 type timer interface {
-	startLease(slot, ttl uint32)
-	renewLease(slot, ttl uint32)
-	stopLease(slot uint32)
-	remaining(slot uint32) int64
-	noteTakeover(slot uint32, continues uint64)
-	noteRefusal(epoch uint64)
+	Start(slot, ttl uint32)
+	Renew(slot, ttl uint32)
+	Stop(slot uint32)
+	RemainingInEntry(slot uint32) int64
+	NoteTakeover(slot uint32, holderLives bool)
+	NoteRefusal(epoch uint64)
 }
 
 // untimed is the timer of a State without a judge.
 type untimed struct{}
 
-func (untimed) startLease(uint32, uint32)   {}
-func (untimed) renewLease(uint32, uint32)   {}
-func (untimed) stopLease(uint32)            {}
-func (untimed) remaining(uint32) int64      { return 0 }
-func (untimed) noteTakeover(uint32, uint64) {}
-func (untimed) noteRefusal(uint64)          {}
+func (untimed) Start(uint32, uint32)          {}
+func (untimed) Renew(uint32, uint32)          {}
+func (untimed) Stop(uint32)                   {}
+func (untimed) RemainingInEntry(uint32) int64 { return 0 }
+func (untimed) NoteTakeover(uint32, bool)     {}
+func (untimed) NoteRefusal(uint64)            {}
 
 func newState() *State {
 	s := &State{timer: untimed{}, cascadeStep: cascadeStep}

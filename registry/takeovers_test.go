@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // renewedLease returns a follower's replica with the lease of web-1, which has sent a heartbeat.
@@ -24,24 +25,24 @@ func TestWhichRefusalsShowThatAHolderIsAlive(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		command registry.Command
-		want    registry.Fate
+		want    expiry.Fate
 	}{
-		"a batch":           {&registry.Renew{NS: "a", Beats: beats}, registry.FateAlive},
-		"a named heartbeat": {&registry.RenewNamed{NS: "a", ID: "web-1", Epoch: epoch, Seq: 2}, registry.FateAlive},
-		"a leave":           {&registry.Leave{NS: "a", ID: "web-1", Epoch: epoch}, registry.FateAlive},
-		"a patch":           {&registry.Patch{NS: "a", ID: "web-1", Epoch: epoch}, registry.FateAlive},
-		"an ack":            {&registry.Ack{NS: "a", ID: "web-1", Epoch: epoch}, registry.FateAlive},
+		"a batch":           {&registry.Renew{NS: "a", Beats: beats}, expiry.FateAlive},
+		"a named heartbeat": {&registry.RenewNamed{NS: "a", ID: "web-1", Epoch: epoch, Seq: 2}, expiry.FateAlive},
+		"a leave":           {&registry.Leave{NS: "a", ID: "web-1", Epoch: epoch}, expiry.FateAlive},
+		"a patch":           {&registry.Patch{NS: "a", ID: "web-1", Epoch: epoch}, expiry.FateAlive},
+		"an ack":            {&registry.Ack{NS: "a", ID: "web-1", Epoch: epoch}, expiry.FateAlive},
 
-		"a batch of another namespace": {&registry.Renew{NS: "b", Beats: beats}, registry.FateUnknown},
-		"a leave of another id":        {&registry.Leave{NS: "a", ID: "web-2", Epoch: epoch}, registry.FateUnknown},
+		"a batch of another namespace": {&registry.Renew{NS: "b", Beats: beats}, expiry.FateUnknown},
+		"a leave of another id":        {&registry.Leave{NS: "a", ID: "web-2", Epoch: epoch}, expiry.FateUnknown},
 		"the leave of a closed session": {
-			&registry.LeaveIdle{Leave: registry.Leave{NS: "a", ID: "web-1", Epoch: epoch}, Seq: 1}, registry.FateUnknown,
+			&registry.LeaveIdle{Leave: registry.Leave{NS: "a", ID: "web-1", Epoch: epoch}, Seq: 1}, expiry.FateUnknown,
 		},
 	} {
 		s, _ := renewedLease()
 		s.Apply(grantWeb1())
 		s.Apply(c.command)
-		if got := s.Replica.FateOf(epoch, time.Hour); got != c.want {
+		if got := s.Replica.Expiry().FateOf(epoch, time.Hour); got != c.want {
 			t.Errorf("%s: got the fate %d, want %d", name, got, c.want)
 		}
 	}
@@ -52,7 +53,7 @@ func TestTheGrantOfATransactionHasNoNewHolder(t *testing.T) {
 	s, epoch := renewedLease()
 	s.Apply(&registry.Txn{Then: []registry.Command{grantWeb1()}})
 
-	if got := s.Replica.FateOf(epoch, 0); got != registry.FateAlive {
+	if got := s.Replica.Expiry().FateOf(epoch, 0); got != expiry.FateAlive {
 		t.Errorf("got the fate %d, want FateAlive", got)
 	}
 }
@@ -70,12 +71,12 @@ func TestAReplicaForgetsItsOldestTakeovers(t *testing.T) {
 	for range limit {
 		takeOver()
 	}
-	if got := s.Replica.FateOf(first, 0); got != registry.FateAlive {
+	if got := s.Replica.Expiry().FateOf(first, 0); got != expiry.FateAlive {
 		t.Fatalf("at the limit: got the fate %d, want FateAlive", got)
 	}
 
 	takeOver()
-	if got := s.Replica.FateOf(first, 0); got != registry.FateUnknown {
+	if got := s.Replica.Expiry().FateOf(first, 0); got != expiry.FateUnknown {
 		t.Errorf("beyond the limit: got the fate %d, want FateUnknown", got)
 	}
 }

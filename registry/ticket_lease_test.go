@@ -7,12 +7,13 @@ import (
 
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // newVisitedFleet returns a fleet whose first leases are 20 instances. 80 leases of tickets follow,
 // in a room of the same name. The cluster is at the rules level that brought tickets.
-func newVisitedFleet(t *testing.T, rule Protection) *fleet {
+func newVisitedFleet(t *testing.T, rule expiry.Protection) *fleet {
 	t.Helper()
 	f := newFleet(t, 20, rule)
 	f.apply(&SetRules{Level: core.TicketRules})
@@ -47,7 +48,7 @@ func TestHeldLeasesOfTicketsExpireAndCountForNothing(t *testing.T) {
 	f := newVisitedFleet(t, third)
 	hold := &Hold{Term: f.r.core.Term, NS: "ns", Service: "web", MaxMS: 60_000}
 	for _, epoch := range f.epochs[20:] {
-		hold.Burials = append(hold.Burials, Burial{Epoch: epoch})
+		hold.Expirations = append(hold.Expirations, expiry.Expiration{Epoch: epoch})
 	}
 	f.setSilent(19, 100, true)
 	if f.apply(hold); f.r.Leases().CountHeld() != 80 {

@@ -166,7 +166,7 @@ func TestBudgetLimitsTrimInStepsAndSurviveALoad(t *testing.T) {
 	b.entry(&Serve{Term: 1, ClusterID: "c", Retention: limits})
 
 	entries := 1
-	for ; b.r.Overdue(b.mono) && entries < 10; entries++ {
+	for ; b.r.NeedsEntry(b.mono) && entries < 10; entries++ {
 		b.entry(&Check{})
 	}
 	u := b.r.Usage()

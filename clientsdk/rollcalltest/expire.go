@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 var errUnknownID = errors.New("no lease has this id: wait until it is registered, or name its namespace with ExpireIn; " +
@@ -50,7 +51,7 @@ func (s *Server) expire(namespace, id string) error {
 		if err != nil {
 			return err
 		}
-		if result, err := s.node.Do(ctx, command, api.CommitOptions{}); err != nil || result.Buried > 0 {
+		if result, err := s.node.Do(ctx, command, api.CommitOptions{}); err != nil || result.Affected > 0 {
 			return err
 		}
 	}
@@ -64,7 +65,7 @@ func expiryOf(r *registry.Replica, namespace, id string) (*registry.Expire, erro
 		}
 		return nil, errUnknownID
 	}
-	term, _ := r.Serving()
+	term, _ := r.Expiry().Serving()
 	age := max(0, time.Now().UnixMilli()-lease.RenewedAt)
-	return &registry.Expire{Term: term, Burials: []registry.Burial{{Epoch: lease.Epoch, Seq: lease.Seq, AgeMS: uint32(age)}}}, nil
+	return &registry.Expire{Term: term, Expirations: []expiry.Expiration{{Epoch: lease.Epoch, Seq: lease.Seq, AgeMS: uint32(age)}}}, nil
 }

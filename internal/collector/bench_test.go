@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // newRenewer returns a function that renews and waits for the result, for one goroutine.
@@ -147,7 +148,7 @@ func BenchmarkMarkHeard(b *testing.B) {
 	for _, count := range []int{1, 2000, 20_000} {
 		b.Run(fmt.Sprintf("suspects=%d", count), func(b *testing.B) {
 			c := full(b, 450_000)
-			suspects := make([]registry.Suspect, count)
+			suspects := make([]expiry.Overdue, count)
 			for i := range suspects {
 				suspects[i].Epoch = uint64(i)*1_000 + 500_000
 			}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // burials holds the judge's decisions (Expire and Hold) that were not sent yet. They
@@ -84,12 +85,12 @@ func (c *Collector) QueuedBurials() int {
 }
 
 // countLeases returns the number of leases in a decision.
-func countLeases(decision registry.Command) int { return len(registry.BurialsOf(decision)) }
+func countLeases(decision registry.Command) int { return len(registry.ExpirationsOf(decision)) }
 
 // WithoutPending deletes the leases for which a decision is queued or in flight, and returns
 // the rest. The leader repeats a decision until it is applied; while commits are slow, the
 // repeats would crowd out new decisions.
-func (c *Collector) WithoutPending(leases []registry.Burial) []registry.Burial {
+func (c *Collector) WithoutPending(leases []expiry.Expiration) []expiry.Expiration {
 	c.mu.Lock()
 	decisions := slices.Concat(c.burials.urgent.commands, c.burials.usual.commands)
 	for _, f := range c.flights {
@@ -103,17 +104,17 @@ func (c *Collector) WithoutPending(leases []registry.Burial) []registry.Burial {
 		fresh[b.Epoch] = true
 	}
 	for _, d := range decisions {
-		for _, b := range registry.BurialsOf(d) {
+		for _, b := range registry.ExpirationsOf(d) {
 			delete(fresh, b.Epoch)
 		}
 	}
-	return slices.DeleteFunc(leases, func(b registry.Burial) bool { return !fresh[b.Epoch] })
+	return slices.DeleteFunc(leases, func(b expiry.Expiration) bool { return !fresh[b.Epoch] })
 }
 
 // MarkHeard sets Heard in each suspect for which the collector has a renewal with a
 // higher seq, waiting or in flight. It reads every beat, but holds the lock only while
 // it collects the slices of beats, whose elements never change.
-func (c *Collector) MarkHeard(suspects []registry.Suspect) {
+func (c *Collector) MarkHeard(suspects []expiry.Overdue) {
 	if len(suspects) == 0 {
 		return
 	}
@@ -138,13 +139,13 @@ func (c *Collector) MarkHeard(suspects []registry.Suspect) {
 // Bloom filter excludes most of them without a lookup in the map. At most one in 32
 // bits of the filter is set.
 type suspectIndex struct {
-	suspects []registry.Suspect
+	suspects []expiry.Overdue
 	byEpoch  map[uint64]int // index into suspects
 	filter   []uint64
 	shift    int // shift reduces a 64-bit hash to an index of a bit in the filter
 }
 
-func newSuspectIndex(suspects []registry.Suspect) *suspectIndex {
+func newSuspectIndex(suspects []expiry.Overdue) *suspectIndex {
 	words := bits.Len(uint(len(suspects) / 2)) // 32 bits for each suspect, in words of 64
 	a := &suspectIndex{
 		suspects: suspects, byEpoch: make(map[uint64]int, len(suspects)),

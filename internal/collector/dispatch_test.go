@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -21,7 +22,7 @@ func shape(b *Batch) (line string) {
 		case *registry.Grant:
 			line += fmt.Sprintf("grant-%s ", cmd.ID)
 		case *registry.Expire:
-			line += fmt.Sprintf("expire%d ", len(cmd.Burials))
+			line += fmt.Sprintf("expire%d ", len(cmd.Expirations))
 		}
 	}
 	return line
@@ -46,7 +47,7 @@ func TestOrder(t *testing.T) {
 		first := h.next(t)
 		checkShape(t, first, "")
 
-		bury := &registry.Expire{Burials: make([]registry.Burial, 2)}
+		bury := &registry.Expire{Expirations: make([]expiry.Expiration, 2)}
 		a := b.do(b.ctx, grant("a"))
 		named := b.named("x", 5, 6)
 		one := b.beat(1, 11)

@@ -3,7 +3,7 @@ package collector
 import (
 	"time"
 
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // Evidence is what a collector can show of its sink's ability to commit renewals.
@@ -45,11 +45,11 @@ func (c *Collector) Evidence() Evidence {
 	return e
 }
 
-// CommitsQuickly reports whether the sink committed its last batch in less than registry.StallAfter.
+// CommitsQuickly reports whether the sink committed its last batch in less than expiry.StallAfter.
 func (c *Collector) CommitsQuickly() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.attached.commits && c.attached.lastTook < registry.StallAfter
+	return c.attached.commits && c.attached.lastTook < expiry.StallAfter
 }
 
 // noteOutcome records the outcome of a batch, or the refusal of a renewal.

@@ -85,7 +85,7 @@ func echo(b *Batch) []registry.Result {
 		case *registry.Grant:
 			results[i].Lease = &lease.Lease{ID: cmd.ID}
 		case *registry.Expire:
-			results[i].Buried = len(cmd.Burials)
+			results[i].Affected = len(cmd.Expirations)
 		}
 	}
 	return results

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // TestBurialsComeLast: a burial waits while any request that arrived before it is
@@ -20,7 +21,7 @@ func TestBurialsComeLast(t *testing.T) {
 		b.do(b.ctx, grant("a"))
 		b.do(b.ctx, grant("b"))
 		b.do(b.ctx, grant("c"))
-		b.Bury(&registry.Expire{Burials: make([]registry.Burial, 3)})
+		b.Bury(&registry.Expire{Expirations: make([]expiry.Expiration, 3)})
 		b.group("n", span(1, 7))
 		b.do(b.ctx, grant("d"))
 		for _, want := range []string{
@@ -45,7 +46,7 @@ func TestBurialsLeaveInParts(t *testing.T) {
 		b.await(b.ctx)
 		last := h.next(t)
 		for _, n := range []int{2, 2, 3, 9, 1} {
-			b.Bury(&registry.Expire{Burials: make([]registry.Burial, n)})
+			b.Bury(&registry.Expire{Expirations: make([]expiry.Expiration, n)})
 		}
 		b.do(b.ctx, grant("a"))
 		for _, want := range []string{"grant-a expire2 expire2 ", "expire3 ", "expire9 ", "expire1 "} {
@@ -63,11 +64,11 @@ func TestUrgentBurialsOvertakeOnlyBurials(t *testing.T) {
 		b.await(b.ctx)
 		last := h.next(t)
 		for range 3 {
-			b.Bury(&registry.Expire{Burials: make([]registry.Burial, 5)})
+			b.Bury(&registry.Expire{Expirations: make([]expiry.Expiration, 5)})
 		}
 		b.do(b.ctx, grant("a"))
 		b.do(b.ctx, grant("b"))
-		b.BuryUrgently(&registry.Expire{Burials: make([]registry.Burial, 1)})
+		b.BuryUrgently(&registry.Expire{Expirations: make([]expiry.Expiration, 1)})
 		for _, want := range []string{"grant-a expire5 ", "grant-b expire1 expire5 ", "expire5 "} {
 			last.commit(1)
 			last = h.next(t)
@@ -77,7 +78,7 @@ func TestUrgentBurialsOvertakeOnlyBurials(t *testing.T) {
 }
 
 func TestBurialsAreDropped(t *testing.T) {
-	one := &registry.Expire{Burials: make([]registry.Burial, 1)}
+	one := &registry.Expire{Expirations: make([]expiry.Expiration, 1)}
 	bubble(t, Config{MaxInFlight: 1, MaxBurials: 2}, func(t *testing.T, b *bench) {
 		h, stream := newHand(), newHand()
 		if b.Bury(one) {
@@ -105,7 +106,7 @@ func TestBurialsAreDropped(t *testing.T) {
 
 // renewalWaits says whether the collector has a renewal of the epoch with a higher seq.
 func renewalWaits(c *Collector, epoch, seq uint64) bool {
-	suspects := []registry.Suspect{{Epoch: epoch, Seq: seq}}
+	suspects := []expiry.Overdue{{Epoch: epoch, Seq: seq}}
 	c.MarkHeard(suspects)
 	return suspects[0].Heard
 }
@@ -121,7 +122,7 @@ func TestMarkHeardSeesAllThatIsNotAnswered(t *testing.T) {
 		b.group("", pack(21, 7, 22, 7))
 		b.named("x", 23, 9)
 		b.forward(&registry.Renew{Beats: pack(24, 2)}, grant("a"), &registry.Renew{NS: "n", Beats: pack(25, 2)})
-		suspects := []registry.Suspect{
+		suspects := []expiry.Overdue{
 			{Epoch: 1, Seq: 0, Heard: true}, // Heard is the expected result
 			{Epoch: 16, Seq: 0, Heard: true},
 			{Epoch: 17, Seq: 0},
@@ -175,7 +176,7 @@ func full(t testing.TB, beats int) *Collector {
 // the number of suspects and groups, not on the number of waiting beats.
 func TestMarkHeardKeepsNothingOfTheBeats(t *testing.T) {
 	c := full(t, 450_000)
-	suspects := []registry.Suspect{{Epoch: 450_000}, {Epoch: 450_001}}
+	suspects := []expiry.Overdue{{Epoch: 450_000}, {Epoch: 450_001}}
 	if n := testing.AllocsPerRun(5, func() { c.MarkHeard(suspects) }); n > 20 {
 		t.Errorf("%v allocations while 450,000 beats wait in 45 groups", n)
 	}

@@ -9,8 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/rollcall/rollcall/registry"
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // These tests run random scripts of requests, cancellations, timeouts, commits, failures
@@ -218,7 +220,7 @@ func (m *model) take(s step) {
 	case "frame":
 		m.frame(s)
 	case "bury":
-		m.b.Bury(&registry.Expire{Burials: make([]registry.Burial, 1)})
+		m.b.Bury(&registry.Expire{Expirations: make([]expiry.Expiration, 1)})
 	case "commit", "lose", "unsend", "refuse":
 		if flying := m.flying(nil); len(flying) > 0 {
 			m.end(flying[s.A%len(flying)], s.What)

@@ -26,9 +26,9 @@ func newCalendar(t *testing.T) calendar {
 
 // elect replaces the leader after a time without one, in which cluster time stands still.
 func (c calendar) elect(outageMS int64) {
-	c.Replica.Depose()
+	c.Replica.Expiry().Depose()
 	c.Term, c.Wall, c.Sender = c.Term+1, c.Wall+outageMS, nil
-	c.Replica.Lead(c.Term)
+	c.Replica.Expiry().Lead(c.Term)
 	c.MustApply(&registry.Serve{Term: c.Term, ClusterID: "c"})
 	c.FailOver()
 	c.Deliver(c.Snapshot())
@@ -39,10 +39,10 @@ func (c calendar) step(ms, ticked int64) {
 	c.Pass(ms - ticked)
 	for range ticked / 100 {
 		c.Uptime += 100 * time.Millisecond
-		c.Replica.Tick(c.Uptime)
+		c.Replica.Expiry().Tick(c.Uptime)
 	}
 	c.CommitAfter(ticked)
-	if expire, _ := c.Replica.Due(c.Uptime, 100, c.Replica.Suspects(c.Uptime, 100)); expire != nil {
+	if expire, _ := c.Replica.Decide(c.Uptime, 100, c.Replica.Expiry().ListOverdue(c.Uptime, 100)); expire != nil {
 		c.MustApply(expire)
 	}
 	c.Deliver(c.Snapshot())

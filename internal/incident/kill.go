@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // maxSuspects limits the takeovers whose old holders the engine waits for. Further ones count only towards a loop.
@@ -66,11 +66,11 @@ func (k *Kill) isSilenced(e *Engine) bool {
 	return e.silences.ofMember(c.NS, c.Details.Member(c.ID, c.Before.Service)) > e.wall(e.now)
 }
 
-// fate returns registry.FateKilled if the takeover is a failure, and registry.FatePending if it may become one.
+// fate returns expiry.FateKilled if the takeover is a failure, and expiry.FatePending if it may become one.
 // current is the present lease of the id.
-func (k *Kill) fate(e *Engine, current Lease) registry.Fate {
+func (k *Kill) fate(e *Engine, current Lease) expiry.Fate {
 	if e.now < k.at+k.change.Details.TTLMS {
-		return registry.FatePending
+		return expiry.FatePending
 	}
 
 	c := &k.change
@@ -78,11 +78,11 @@ func (k *Kill) fate(e *Engine, current Lease) registry.Fate {
 	is, _ := groupOf(c.NS, c.ID, current)
 	switch {
 	case current.State == Critical && e.now < k.at+maxStartMS:
-		return registry.FatePending
+		return expiry.FatePending
 	case current.State != Healthy, current.Pinged, was != is:
-		return registry.FateUnknown // the id has failed or was stopped since, and the other rules have judged that
+		return expiry.FateUnknown // the id has failed or was stopped since, and the other rules have judged that
 	case k.silenced && !k.isSilenced(e):
-		return registry.FateUnknown
+		return expiry.FateUnknown
 	}
 	return e.fateOf(k.takeover)
 }
@@ -94,10 +94,10 @@ func (e *Engine) TakeKills() (kills []*Kill) {
 	before := len(ss.kills)
 	ss.kills = slices.DeleteFunc(ss.kills, func(k *Kill) bool {
 		fate := k.fate(e, ss.leases[k.key()])
-		if fate == registry.FateKilled {
+		if fate == expiry.FateKilled {
 			kills = append(kills, k)
 		}
-		return fate != registry.FatePending
+		return fate != expiry.FatePending
 	})
 
 	if len(ss.kills) < before {

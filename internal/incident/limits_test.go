@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -41,7 +42,7 @@ func (p *player) crowd(in string, n int, service func(i int) string) (deaths []*
 		}
 		x := &registry.Expire{Term: 1}
 		for _, r := range p.CommitAfter(0, grants...) {
-			x.Burials = append(x.Burials, registry.Burial{Epoch: r.Lease.Epoch, AgeMS: incidenttest.DefaultTTL})
+			x.Expirations = append(x.Expirations, expiry.Expiration{Epoch: r.Lease.Epoch, AgeMS: incidenttest.DefaultTTL})
 		}
 		deaths = append(deaths, x)
 		p.Snapshot()

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // A takeover is a planned handover if the old holder has drained, or is heard from afterwards. Otherwise that holder
@@ -37,7 +37,7 @@ func (e *Engine) causeOf(c *Change) string {
 	}
 
 	t := takeover{at: e.now, epoch: c.Details.Epoch}
-	if e.fateOf(t) == registry.FateAlive {
+	if e.fateOf(t) == expiry.FateAlive {
 		return ""
 	}
 	if e.countTakeover(c, t) == loopTakeovers {
@@ -63,7 +63,7 @@ func (e *Engine) countTakeover(c *Change, t takeover) int {
 	past := e.takeovers.get(c.NS, c.ID)
 	counted := slices.DeleteFunc(past[:], func(earlier takeover) bool {
 		isRecent := earlier.at != 0 && e.now-earlier.at <= takeoverWindowMS
-		return !isRecent || e.fateOf(earlier) == registry.FateAlive
+		return !isRecent || e.fateOf(earlier) == expiry.FateAlive
 	})
 
 	latest := takeovers{t}
@@ -72,16 +72,16 @@ func (e *Engine) countTakeover(c *Change, t takeover) int {
 	return n
 }
 
-func (e *Engine) fateOf(t takeover) registry.Fate {
+func (e *Engine) fateOf(t takeover) expiry.Fate {
 	if e.cfg.Fate == nil {
-		return registry.FateUnknown
+		return expiry.FateUnknown
 	}
 	return e.cfg.Fate(t.epoch)
 }
 
 func (e *Engine) mayBeKill(t takeover) bool {
 	fate := e.fateOf(t)
-	return fate == registry.FatePending || fate == registry.FateKilled
+	return fate == expiry.FatePending || fate == expiry.FateKilled
 }
 
 // isCrash reports whether a transition shows that a process has died. Takeovers do not if the lease has sent no

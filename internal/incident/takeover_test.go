@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -36,15 +37,15 @@ func newLeadingPlayer(t *testing.T) *leadingPlayer {
 		}
 	}
 
-	p.Replica.Tick(0)
+	p.Replica.Expiry().Tick(0)
 	p.elect()
 	p.pass(time.Second)
 	return p
 }
 
 func (p *leadingPlayer) elect() {
-	p.Replica.Depose()
-	p.Replica.Lead(1)
+	p.Replica.Expiry().Depose()
+	p.Replica.Expiry().Lead(1)
 	p.MustApply(&registry.Serve{Term: 1, ClusterID: "c"})
 	p.FailOver()
 }
@@ -54,7 +55,7 @@ func (p *leadingPlayer) pass(d time.Duration) {
 	const tick = 100 * time.Millisecond
 	for range d / tick {
 		p.Uptime += tick
-		p.Replica.Tick(p.Uptime)
+		p.Replica.Expiry().Tick(p.Uptime)
 		p.Pass(tick.Milliseconds())
 		if p.Uptime%time.Second == 0 {
 			p.Snapshot()
@@ -98,10 +99,10 @@ func (p *leadingPlayer) playStep(step string) {
 	case "stall":
 		d, _ := time.ParseDuration(id)
 		p.Uptime += d
-		p.Replica.Tick(p.Uptime)
+		p.Replica.Expiry().Tick(p.Uptime)
 	case "hold":
-		burials := []registry.Burial{{Epoch: l.Epoch, Seq: l.Seq}}
-		p.MustApply(&registry.Hold{Term: 1, NS: ns, Reason: "many fell silent", MaxMS: 60 * minute, Burials: burials})
+		burials := []expiry.Expiration{{Epoch: l.Epoch, Seq: l.Seq}}
+		p.MustApply(&registry.Hold{Term: 1, NS: ns, Reason: "many fell silent", MaxMS: 60 * minute, Expirations: burials})
 	case "renew":
 		p.MustApply(&registry.Renew{NS: ns, Beats: registry.Beats(nil).Append(l.Epoch, l.Seq+1)})
 	default:

@@ -80,7 +80,7 @@ func Load(view ledger.View, ns, id string) *Job {
 		j.basis, j.revision = readBasis(r, j.who), r.Revision()
 		j.now, j.clusterMS = wire.Time(r.WallNow(mono)), int64(r.ClusterNow(mono))
 		if l, _ = r.Leases().Get(ns, id); l.Spec.Pinged {
-			j.leaseEnds = j.clusterMS + r.Remaining(l.Slot, mono)
+			j.leaseEnds = j.clusterMS + r.Expiry().Remaining(l.Slot, mono)
 		} else if l.Epoch == 0 {
 			end, _ = r.Certificate(ns, id)
 			if l.Spec, _ = end.Spec(); l.Spec.Pinged && j.basis.stored == "" {

@@ -83,7 +83,7 @@ func TestRunInProgressIsUnknownAfterARestore(t *testing.T) {
 
 			next := time.UnixMilli(r.Wall).Truncate(time.Hour).Add(time.Hour)
 			lease, _ := r.Replica.Leases().Get("a", "job")
-			ends := time.UnixMilli(r.Wall + r.Replica.Remaining(lease.Slot, 0))
+			ends := time.UnixMilli(r.Wall + r.Replica.Expiry().Remaining(lease.Slot, 0))
 			if !job.DueAt.Time().Equal(next) || !ends.Equal(next.Add(2*time.Minute)) {
 				t.Errorf("due at %v, and its lease ends at %v; want %v, and the grace", job.DueAt.Time(), ends, next)
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 const (
@@ -116,7 +117,7 @@ func (s *Sweeper) collect(now int64) (commands []*registry.WriteJob, findings []
 func (s *Sweeper) examine(j *Job) (until int64) {
 	until = j.renewAt(leaseCap(s.MaxTTL))
 	hasPassed := func(deadline, since int64, ttl uint32) bool { // like a pinged lease, a job gets some time after a failover
-		at := int64(registry.PingExpiry(registry.LeaseTime(deadline), registry.LeaseTime(since), ttl))
+		at := int64(expiry.PingExpiry(expiry.LeaseTime(deadline), expiry.LeaseTime(since), ttl))
 		if at > j.clusterMS {
 			until = min(until, at)
 		}

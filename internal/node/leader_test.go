@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // TestALeaderThatNobodyReachesGivesWay: the leader can connect to the others, so Raft
@@ -191,7 +192,7 @@ func TestMassExpiryIsDecidedAtThePaceOfTheLog(t *testing.T) {
 		}
 		c.delayWrites(50 * time.Millisecond)
 		most := 0
-		for end := time.Now().Add(5 * time.Second); time.Now().Before(end); sleep(registry.TickEvery) {
+		for end := time.Now().Add(5 * time.Second); time.Now().Before(end); sleep(expiry.TickEvery) {
 			most = max(most, r.collector.QueuedBurials())
 		}
 		c.delayWrites(0)

@@ -113,7 +113,7 @@ func boolValue(b bool) float64 {
 }
 
 func (n *Node) expiryStatus() (suspended bool, delay time.Duration) {
-	n.store.View(func(r *registry.Replica, mono time.Duration) { suspended, delay = r.ExpiryStatus(mono) })
+	n.store.View(func(r *registry.Replica, mono time.Duration) { suspended, delay = r.Expiry().Status(mono) })
 	return suspended, delay
 }
 

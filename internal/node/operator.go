@@ -12,7 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/peer"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // Backup returns a copy of this node's replica.
@@ -41,7 +41,7 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 	before, _ := n.store.Leader()
 	done, confirmed := make(chan error, 1), false
 	n.workers.Go(func() { done <- n.members.Transfer(ctx, to) })
-	for range backoff.Ticks(ctx, registry.TickEvery) {
+	for range backoff.Ticks(ctx, expiry.TickEvery) {
 		if len(done) > 0 { // a former leader whose disk hangs responds long after the election
 			if err := <-done; err != nil {
 				return toOperatorError(err)

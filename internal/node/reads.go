@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/record"
 	"github.com/rollcall/rollcall/registry/watch"
 )
@@ -85,7 +86,7 @@ func (n *Node) leaderReadIndex(ctx context.Context, linearizable bool) (uint64, 
 // mayServeReads reports whether this leader applies entries, and its disk takes writes in time. A slow
 // disk makes others elect a successor, unless there are no other voters.
 func (n *Node) mayServeReads() bool {
-	return n.store.Stuck() == nil && (n.store.DiskWait() < registry.StallAfter || n.store.IsSoleVoter())
+	return n.store.Stuck() == nil && (n.store.DiskWait() < expiry.StallAfter || n.store.IsSoleVoter())
 }
 
 // AwaitRevision waits until this replica has applied that revision.

@@ -18,7 +18,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // TestANodeAnswersNoReadsUntilItHasCaughtUp: its replica is empty, and the cluster
@@ -378,7 +378,7 @@ func TestALeaderThatWaitsForItsDiskVouchesForNothing(t *testing.T) {
 		c.mustRequest(leader, "GET", read, nil, 200)
 		leader.disk.close()
 		go func() { _, _ = c.sendRequest(leader, "PUT", "/v1/leases/b", nil) }()
-		sleep(registry.StallAfter + 100*time.Millisecond)
+		sleep(expiry.StallAfter + 100*time.Millisecond)
 		c.mustRequest(leader, "GET", read, nil, 503)
 		leader.disk.open()
 		sleep(time.Second)

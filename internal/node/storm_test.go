@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // stormPlan is one storm: a cluster under random faults, with clients that check every
@@ -39,7 +40,7 @@ func (p stormPlan) nodeConfig(i int) config.Config {
 		Join: []string{testHost(1) + ":7702", testHost(2) + ":7702", testHost(3) + ":7702"},
 	}
 	if p.seed%2 == 0 {
-		cfg.Protection = []registry.Protection{{
+		cfg.Protection = []expiry.Protection{{
 			NS: "default", Threshold: 0.2, MinPopulation: 3, MaxHold: maxHold, Window: 5 * time.Second,
 		}}
 	}

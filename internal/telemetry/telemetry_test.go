@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/policy"
@@ -55,7 +56,7 @@ func (n *testNode) grant(id, service string) (epoch uint64) {
 }
 
 func (n *testNode) expire(epoch uint64) {
-	n.Apply(&registry.Expire{Term: 1, Burials: []registry.Burial{{Epoch: epoch}}})
+	n.Apply(&registry.Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: epoch}}})
 }
 
 // idle lets time pass, commits an entry, and waits for the next refresh.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -148,7 +149,7 @@ func metaMap(pairs []lease.Pair) map[string]string {
 func (g *oracle) checkHold(c *registry.Hold, events []registry.Event) {
 	for i := range events {
 		l := g.leaseOf(events[i].Epoch)
-		if g.parentOf(l) != nil || !slices.ContainsFunc(c.Burials, func(b registry.Burial) bool { return b.Epoch == l.epoch && b.Seq == l.seq }) {
+		if g.parentOf(l) != nil || !slices.ContainsFunc(c.Expirations, func(b expiry.Expiration) bool { return b.Epoch == l.epoch && b.Seq == l.seq }) {
 			g.w.fail("promise 3: epoch %d is held at seq %d by %+v", l.epoch, l.seq, *c)
 		}
 	}
@@ -177,7 +178,7 @@ func (g *oracle) checkCascade(n *node, e *entry, events []registry.Event) {
 		g.followEvents(events[i : i+1])
 	}
 	if lagging > len(events) && g.w.failure == nil {
-		if !n.replica.Overdue(n.monotonic()) {
+		if !n.replica.NeedsEntry(n.monotonic()) {
 			g.w.fail("children: %s asks for no entry, although a cascade is unfinished", n.name)
 		}
 		g.w.app.noteCascade()
@@ -229,7 +230,7 @@ func (g *oracle) parentIsSilent(n *node, l *leaseModel) bool {
 	known, _ := n.replica.Leases().Get(ns, parent.id)
 	child, _ := n.replica.Leases().Get(ns, l.id)
 	held := known.State == lease.Held || child.Epoch == l.epoch && child.State == lease.Held
-	return known.Epoch == parent.epoch && (held || n.replica.Remaining(known.Slot, n.monotonic()) <= 0)
+	return known.Epoch == parent.epoch && (held || n.replica.Expiry().Remaining(known.Slot, n.monotonic()) <= 0)
 }
 
 // checkOrphan checks that a child without a TTL does not outlive its parent for long while s serves

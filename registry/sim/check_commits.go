@@ -3,10 +3,10 @@ package sim
 import (
 	"time"
 
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
-// slowCommit is a commit that took registry.StallAfter or longer.
+// slowCommit is a commit that took expiry.StallAfter or longer.
 type slowCommit struct {
 	ended moment
 	took  time.Duration
@@ -16,7 +16,7 @@ type slowCommit struct {
 // slow commit is a stall unless a recent one took more than half as long (rule 4).
 func (g *oracle) checkStall(n *node, stalled bool) {
 	age := n.oldestProposalAge()
-	if age < n.proposalAge && n.proposalAge >= registry.StallAfter {
+	if age < n.proposalAge && n.proposalAge >= expiry.StallAfter {
 		n.slowCommits = append(n.slowCommits, slowCommit{n.moment(), n.proposalAge})
 	}
 	n.proposalAge = age
@@ -26,10 +26,10 @@ func (g *oracle) checkStall(n *node, stalled bool) {
 		}
 		return
 	}
-	if !stalled && age < registry.StallAfter {
+	if !stalled && age < expiry.StallAfter {
 		return
 	}
-	earliest, latest := registry.StallAfter, registry.StallAfter // the age at which a stall begins
+	earliest, latest := expiry.StallAfter, expiry.StallAfter // the age at which a stall begins
 	for _, c := range n.slowCommits {
 		limit, since := min(2*c.took, 10*time.Second), g.w.now-c.ended.at
 		if since < 14*time.Second {

@@ -4,14 +4,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // crowdOwners is how many owners make a crowd when they return late.
 const crowdOwners = 3
 
 // tickSlack allows for an obstruction that a leader notices, and the oracle counts, only at a tick.
-const tickSlack = 2*registry.TickEvery + slack
+const tickSlack = 2*expiry.TickEvery + slack
 
 // returns describes the devices that have returned late to a leader. The oracle knows the leader's
 // clock only within bounds, so it keeps the returns that were certainly late, and those that may have been.

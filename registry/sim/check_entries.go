@@ -315,7 +315,7 @@ func (g *oracle) checkCertificateKept(n *node, epoch uint64) {
 	}
 }
 
-// noteServe records which node serves in a term.
+// NoteServe records which node serves in a term.
 func (g *oracle) noteServe(e *entry, c *registry.Serve, res *registry.Result) {
 	if (res.Code == core.OK) != (c.Term == e.term) {
 		g.w.fail("rule 3: a Serve of term %d in term %d has code %d", c.Term, e.term, res.Code)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 )
@@ -196,7 +197,7 @@ func (g *oracle) noteDeadlines(n *node, e *entry, out *registry.Outcome) {
 			g.noteReturn(n, l)
 			l.applied[n.id] = now
 		case b.Code == core.Duplicate:
-			if _, delay := n.replica.ExpiryStatus(n.monotonic()); delay >= 900*time.Millisecond {
+			if _, delay := n.replica.Expiry().Status(n.monotonic()); delay >= 900*time.Millisecond {
 				l.retried[n.id], l.retryWait[n.id] = now, 2*delay
 			}
 		}
@@ -289,7 +290,7 @@ func (g *oracle) checkDecision(n *node, x *registry.Expire) {
 		g.w.fail("rule 4: %s judges while its oldest proposal waits for %v", n.name, n.oldestProposalAge())
 	}
 	waited := max(n.oldestProposalAge(), n.oldestRequestAge())
-	for _, b := range x.Burials {
+	for _, b := range x.Expirations {
 		l := g.leaseOf(b.Epoch)
 		if l == nil {
 			g.w.fail("promise 3: epoch %d is to be buried, but was never granted", b.Epoch)
@@ -303,7 +304,7 @@ func (g *oracle) checkDecision(n *node, x *registry.Expire) {
 			g.w.fail("children: epoch %d is to expire by itself, although it follows its parent", b.Epoch)
 		case silent < onFastestClock(l.ttl):
 			g.w.fail("promise 3: epoch %d, TTL %v, is to be buried %v after %s set its deadline", b.Epoch, l.ttl, silent, n.name)
-		case waited >= registry.StallAfter && silent < onFastestClock(l.ttl+waited):
+		case waited >= expiry.StallAfter && silent < onFastestClock(l.ttl+waited):
 			g.w.fail("rule 4: epoch %d is to expire while %s has not committed a request from before its deadline", b.Epoch, n.name)
 		case serving < onFastestClock(l.ttl*3/4):
 			g.w.fail("promise 3: epoch %d, TTL %v, is to be buried %v after %s began to serve", b.Epoch, l.ttl, serving, n.name)
@@ -346,7 +347,7 @@ func (g *oracle) checkExpire(n *node, e *entry, x *registry.Expire, events []reg
 		g.endLease(&events[i], l, lease.CauseExpired)
 		g.checkCertificateKept(n, l.epoch)
 	}
-	for _, b := range x.Burials {
+	for _, b := range x.Expirations {
 		if l := g.leaseOf(b.Epoch); l != nil && !l.live && l.seq != b.Seq && buriedBy(events, b.Epoch) {
 			g.w.fail("promise 3: epoch %d is buried at seq %d, but was renewed with %d", b.Epoch, b.Seq, l.seq)
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // inFlight is how many batches may be proposed and not applied yet.
@@ -143,14 +144,14 @@ func (n *node) isRefusing() bool {
 // isUnreachable says whether a leader has noticed that its followers cannot forward to it.
 func (n *node) isUnreachable() bool {
 	since := n.w.links.closed[n.id]
-	return since != 0 && n.w.now-since > registry.StallAfter
+	return since != 0 && n.w.now-since > expiry.StallAfter
 }
 
 // queueBurials queues burials behind all waiting requests. If some are queued already,
 // it adds to them.
 func (n *node) queueBurials(x *registry.Expire) {
 	if b := n.burial; b != nil && b.Term == x.Term {
-		b.Burials = append(b.Burials, x.Burials...)
+		b.Expirations = append(b.Expirations, x.Expirations...)
 		b.StallMS = max(b.StallMS, x.StallMS)
 		x = b
 	}

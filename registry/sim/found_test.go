@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -31,11 +32,11 @@ func TestLeaseRenewedAfterALoadEndsInTime(t *testing.T) {
 		t.Fatal(err)
 	}
 	apply(r, 2, 0, &registry.Renew{Beats: registry.Beats{}.Append(1, 1)})
-	r.Lead(1)
+	r.Expiry().Lead(1)
 	apply(r, 3, 0, &registry.Serve{Term: 1, ClusterID: "c"})
-	for mono := time.Duration(0); mono < 2*ttl; mono += registry.TickEvery {
-		r.Tick(mono)
-		if x, _ := r.Due(mono, 1, r.Suspects(mono, 1)); x != nil {
+	for mono := time.Duration(0); mono < 2*ttl; mono += expiry.TickEvery {
+		r.Expiry().Tick(mono)
+		if x, _ := r.Decide(mono, 1, r.Expiry().ListOverdue(mono, 1)); x != nil {
 			if late := mono - ttl; late > 160*time.Millisecond { // the margin, the wheel and the ticks add up to this
 				t.Errorf("due %v after its TTL", late)
 			}

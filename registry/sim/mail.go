@@ -264,7 +264,7 @@ const mailEvery = 200 * time.Millisecond
 // proposeForOverdue proposes an entry if a message is due to expire. Cluster time
 // advances only with entries.
 func (n *node) proposeForOverdue(mono time.Duration) {
-	if n.served == n.leadTerm && n.leadTerm != 0 && n.w.now >= n.nextAging && n.replica.Overdue(mono) {
+	if n.served == n.leadTerm && n.leadTerm != 0 && n.w.now >= n.nextAging && n.replica.NeedsEntry(mono) {
 		n.nextAging = n.w.now + mailEvery
 		n.propose(n.w.newEntry(n, checkCommand))
 	}

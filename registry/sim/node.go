@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -50,7 +51,7 @@ type node struct {
 	slowCommits []slowCommit  // seen by this process since it was last deposed
 	proposalAge time.Duration // of the oldest proposal at the last tick
 	lastTick    time.Duration // when the judge last ran
-	advanced    registry.LeaseTime
+	advanced    expiry.LeaseTime
 	nextAging   time.Duration // earliest time for the next entry that only ends messages or blocked slots
 	disk        disk
 	returns     returns // what the oracle knows of devices that return to this leader
@@ -88,7 +89,7 @@ func (n *node) start() {
 	w.app.configure(n.replica)
 	n.loadImage()
 	n.raft.reset(n)
-	n.tickAt = w.now + w.random.between(0, registry.TickEvery)
+	n.tickAt = w.now + w.random.between(0, expiry.TickEvery)
 	n.startElectionTimer()
 	n.startTimer(w.random.about(w.p.saveEvery), evSave)
 }
@@ -112,9 +113,9 @@ func (n *node) monotonic() time.Duration {
 // pause pauses the process. Its monotonic clock goes on.
 func (n *node) pause(d time.Duration) {
 	n.resumeAt = n.w.now + d
-	n.leastUncounted += max(0, d-registry.TickCap)
+	n.leastUncounted += max(0, d-expiry.TickCap)
 	n.mostUncounted += d + n.w.p.idleTick
-	if d >= registry.StallAfter+2*registry.TickEvery+n.w.p.idleTick {
+	if d >= expiry.StallAfter+2*expiry.TickEvery+n.w.p.idleTick {
 		n.stallEnd = n.resumeAt
 	}
 }
@@ -161,7 +162,7 @@ func (n *node) noticeLeadership() {
 		}
 		n.leadTerm = n.term
 		n.w.logf("%s knows that it leads term %d", n.name, n.term)
-		n.replica.Lead(n.term)
+		n.replica.Expiry().Lead(n.term)
 		n.startLeading()
 		e := n.w.newEntry(n, &registry.Serve{Term: n.leadTerm, ClusterID: "c", Retention: n.w.drawRetention()})
 		if n.w.seed%2 == 1 || n.leadTerm > 2 || n.w.hasOwners() { // so that the rules change both in new clusters and in running ones
@@ -179,7 +180,7 @@ func (n *node) noticeLeadership() {
 
 func (n *node) noticeDeposed() {
 	n.leadTerm = 0
-	n.replica.Depose()
+	n.replica.Expiry().Depose()
 	n.slowCommits, n.proposalAge = nil, 0
 	n.stopLeading()
 }
@@ -226,10 +227,10 @@ func (n *node) tick() {
 	}
 	n.tickAt = n.w.now + n.w.p.idleTick
 	if n.leading || n.leadTerm != 0 {
-		n.tickAt = n.w.now + registry.TickEvery
+		n.tickAt = n.w.now + expiry.TickEvery
 	}
 	mono := n.monotonic()
-	n.replica.Tick(mono)
+	n.replica.Expiry().Tick(mono)
 	if n.leadTerm != 0 {
 		n.judgeLeases(mono)
 		n.proposeForOverdue(mono)
@@ -242,7 +243,7 @@ func (n *node) judgeLeases(mono time.Duration) {
 	if lost {
 		n.returns.interrupt(n.moment())
 	}
-	stuck := n.replica.ObserveCommits(mono, registry.Uncommitted{
+	stuck := n.replica.Expiry().ObserveCommits(mono, expiry.Uncommitted{
 		InFlight: n.oldestProposalAge(), Oldest: n.oldestRequestAge(), Refusing: n.isRefusing(),
 		Unreachable: n.isUnreachable(), LostFollower: lost,
 	})
@@ -255,7 +256,7 @@ func (n *node) judgeLeases(mono time.Duration) {
 		n.stuckEnd = n.w.now
 	}
 	n.stuck = stuck
-	suspects := n.replica.Suspects(mono, 100)
+	suspects := n.replica.Expiry().ListOverdue(mono, 100)
 	for i := range suspects {
 		s := &suspects[i]
 		s.Heard = n.hasWaitingRenewal(s.Epoch, s.Seq)
@@ -263,9 +264,9 @@ func (n *node) judgeLeases(mono time.Duration) {
 			n.w.oracle.noteWaiting(s.Epoch)
 		}
 	}
-	x, holds := n.replica.Due(mono, 100, suspects)
+	x, holds := n.replica.Decide(mono, 100, suspects)
 	for _, h := range holds {
-		n.w.oracle.checkDecision(n, &registry.Expire{Term: h.Term, Burials: h.Burials})
+		n.w.oracle.checkDecision(n, &registry.Expire{Term: h.Term, Expirations: h.Expirations})
 		n.holds = append(n.holds, h)
 	}
 	if x != nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -22,7 +23,7 @@ var (
 )
 
 // protection holds the devices as soon as one of them falls silent.
-var protection = registry.Protection{
+var protection = expiry.Protection{
 	NS: ns, Service: deviceService, Threshold: 0.15, MinPopulation: 2, MaxHold: 4 * time.Second, Window: 5 * time.Second, Rate: 0.3,
 }
 
@@ -54,7 +55,7 @@ func (a *app) configure(r *registry.Replica) {
 		r.LimitCascade(a.step)
 	}
 	if a.protected {
-		r.Protect([]registry.Protection{protection})
+		r.Expiry().Protect([]expiry.Protection{protection})
 	}
 }
 

@@ -427,7 +427,7 @@ func (w *World) newEntry(n *node, c registry.Command) *entry {
 
 // stampEntry sets the times in an entry by the clocks of the proposer.
 func (n *node) stampEntry(e *entry) {
-	clock := n.replica.Clock(n.monotonic())
+	clock := n.replica.Expiry().Clock(n.monotonic())
 	e.content.Wall = n.w.wallClock() + n.wallSkew
 	e.content.Advance = uint32(max(0, clock-n.advanced))
 	e.content.Proposer = n.name

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // stallKind says why a judge receives no renewals.
@@ -49,7 +50,7 @@ func newListener(t *testing.T, seed uint64) *listener {
 	if w.keeps {
 		w.piece = 200 * time.Millisecond
 	}
-	w.r.Tick(0)
+	w.r.Expiry().Tick(0)
 	w.serve()
 	w.living, w.silent = w.grant("living"), w.grant("silent")
 	w.next = w.ttl / 3
@@ -59,7 +60,7 @@ func newListener(t *testing.T, seed uint64) *listener {
 // serve makes the node the leader of the next term.
 func (w *listener) serve() {
 	w.at.Term++
-	w.r.Lead(w.at.Term)
+	w.r.Expiry().Lead(w.at.Term)
 	w.apply(&registry.Serve{Term: w.at.Term, ClusterID: "c"})
 }
 
@@ -90,12 +91,12 @@ func (w *listener) turn() {
 	if w.mono > 16*w.ttl {
 		return
 	}
-	took := w.random.between(registry.StallAfter+2*registry.TickEvery, w.ttl/2+time.Second)
+	took := w.random.between(expiry.StallAfter+2*expiry.TickEvery, w.ttl/2+time.Second)
 	w.stalled, w.until, w.kind = true, w.mono+took, stallKind(w.random.n(2))
-	w.stalls += took + 2*registry.TickEvery
+	w.stalls += took + 2*expiry.TickEvery
 	if w.changes && w.random.p(0.3) {
 		w.kind = deposed
-		w.r.Depose()
+		w.r.Expiry().Depose()
 	}
 }
 
@@ -120,28 +121,28 @@ func (w *listener) client() {
 }
 
 // judge returns the leases that the judge would end now.
-func (w *listener) judge() []registry.Burial {
+func (w *listener) judge() []expiry.Expiration {
 	if w.stalled && w.kind == paused {
 		return nil
 	}
-	w.r.Tick(w.mono)
+	w.r.Expiry().Tick(w.mono)
 	if w.stalled && w.kind == deposed {
 		return nil
 	}
-	w.r.Obstruct(w.mono, w.stalled)
-	suspects := w.r.Suspects(w.mono, 10)
+	w.r.Expiry().SetCommitStall(w.mono, w.stalled)
+	suspects := w.r.Expiry().ListOverdue(w.mono, 10)
 	for i := range suspects {
 		suspects[i].Heard = w.arrives > 0 && suspects[i].Epoch == w.living
 	}
-	if x, _ := w.r.Due(w.mono, 10, suspects); x != nil {
-		return x.Burials
+	if x, _ := w.r.Decide(w.mono, 10, suspects); x != nil {
+		return x.Expirations
 	}
 	return nil
 }
 
 // run returns after how long the silent lease was ended, without the stalls.
 func (w *listener) run() time.Duration {
-	for buried := time.Duration(0); ; w.mono += registry.TickEvery {
+	for buried := time.Duration(0); ; w.mono += expiry.TickEvery {
 		w.turn()
 		w.client()
 		for _, b := range w.judge() {

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -106,7 +107,7 @@ func (w *world) command(verb, name string) registry.Command {
 	l, _ := w.Replica.Leases().Get("default", id)
 	grant := &registry.Grant{NS: "default", ID: id, TTL: ttl, Spec: lease.Spec{Service: service}}
 	patch := &registry.Patch{NS: "default", ID: id, Epoch: l.Epoch, State: new(lease.Draining)}
-	burials := []registry.Burial{{Epoch: l.Epoch, Seq: l.Seq, AgeMS: uint32(min(ttl, w.Wall-l.RenewedAt))}}
+	burials := []expiry.Expiration{{Epoch: l.Epoch, Seq: l.Seq, AgeMS: uint32(min(ttl, w.Wall-l.RenewedAt))}}
 	switch verb {
 	case "up":
 		grant.Spec.Address, grant.Spec.Tags, grant.Spec.Meta = "10.0.0.1", []string{"a", "b"}, []lease.Pair{{Key: "k", Value: "v"}}
@@ -133,9 +134,9 @@ func (w *world) command(verb, name string) registry.Command {
 	case "evict":
 		return &registry.Evict{NS: "default", ID: id, By: "token"}
 	case "expire":
-		return &registry.Expire{Term: 1, Burials: burials}
+		return &registry.Expire{Term: 1, Expirations: burials}
 	case "hold":
-		return &registry.Hold{Term: 1, NS: "default", Reason: "many", MaxMS: 1 << 40, Burials: burials}
+		return &registry.Hold{Term: 1, NS: "default", Reason: "many", MaxMS: 1 << 40, Expirations: burials}
 	case "drain":
 		return patch
 	case "critical":

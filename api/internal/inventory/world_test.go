@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -95,7 +96,7 @@ func (w *world) command(verb, id, service, other string) registry.Command {
 	}
 	l, _ := w.Replica.Leases().Get(w.ns, id)
 	grant := &registry.Grant{NS: w.ns, ID: id, TTL: ttl, Spec: lease.Spec{Service: service}}
-	burials := []registry.Burial{{Epoch: l.Epoch, Seq: l.Seq, AgeMS: uint32(min(ttl, w.Wall-l.RenewedAt))}}
+	burials := []expiry.Expiration{{Epoch: l.Epoch, Seq: l.Seq, AgeMS: uint32(min(ttl, w.Wall-l.RenewedAt))}}
 	parent := func(id string) lease.Parent { return lease.Parent{ID: id, Epoch: w.Replica.Leases().EpochOf(w.ns, id)} }
 
 	switch verb {
@@ -142,11 +143,11 @@ func (w *world) command(verb, id, service, other string) registry.Command {
 	case "leave", "fail", "unlock":
 		return &registry.Leave{NS: w.ns, ID: id, Epoch: l.Epoch, Failed: verb == "fail"}
 	case "expire", "kill":
-		return &registry.Expire{Term: 1, Burials: burials}
+		return &registry.Expire{Term: 1, Expirations: burials}
 	case "evict": // LOCK HOST
 		return &registry.Evict{NS: w.ns, ID: contenderID(id, service)}
 	case "hold":
-		return &registry.Hold{Term: 1, NS: w.ns, Reason: "many", MaxMS: 1 << 40, Burials: burials}
+		return &registry.Hold{Term: 1, NS: w.ns, Reason: "many", MaxMS: 1 << 40, Expirations: burials}
 	case "drain":
 		return &registry.Patch{NS: w.ns, ID: id, Epoch: l.Epoch, State: new(lease.Draining)}
 	case "critical":

@@ -171,7 +171,7 @@ func (s *Service) ViewPage(q registry.Query, revision uint64, f func(page *regis
 
 // ShowLive returns a lease with the hints that this node has about it.
 func (s *Service) ShowLive(l *lease.Lease, replica *registry.Replica, mono time.Duration) wire.Lease {
-	shown := render.Lease(l, replica.Remaining(l.Slot, mono), s.RTTs.Of(l.Epoch))
+	shown := render.Lease(l, replica.Expiry().Remaining(l.Slot, mono), s.RTTs.Of(l.Epoch))
 	shown.Flapping = replica.Flapping(l.NS, l.ID, replica.ClusterNow(mono))
 	return shown
 }

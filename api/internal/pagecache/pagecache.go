@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 const (
@@ -16,7 +17,7 @@ const (
 	pageCost = 256
 	// maxPageAge is how long a page may be served. Its expires_in_ms and hints are thus
 	// never older than one tick of the lease clock.
-	maxPageAge = registry.TickEvery
+	maxPageAge = expiry.TickEvery
 )
 
 // Cache keeps the answers to list requests, so that equal requests at about the same

@@ -29,6 +29,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -37,7 +38,7 @@ func holdAll(n *backendtest.Node, reason string) {
 	for _, ns := range []string{"default", "other"} {
 		hold := registry.Hold{Term: 1, NS: ns, Reason: reason, MaxMS: 1000, RestMS: 1000}
 		for _, row := range n.Rows(registry.Query{NS: ns, Limit: 1000}) {
-			hold.Burials = append(hold.Burials, registry.Burial{Epoch: row.Epoch, Seq: row.Seq})
+			hold.Expirations = append(hold.Expirations, expiry.Expiration{Epoch: row.Epoch, Seq: row.Seq})
 		}
 		n.Apply(&hold)
 	}
@@ -146,7 +147,7 @@ type pagesModel struct {
 func newPagesModel(t *rapid.T) *pagesModel {
 	m := &pagesModel{Node: backendtest.New(0), epochs: make(map[string]uint64), seqs: make(map[uint64]uint64)}
 	m.Mono = func() time.Duration { return m.now }
-	m.Replica.Tick(0)
+	m.Replica.Expiry().Tick(0)
 	m.maxBytes = rapid.SampledFrom([]int{pagecache.MaxBytes, 4096, 0}).Draw(t, "most")
 	m.server = newLists(t, m.Node)
 	m.server.pages = pagecache.New(m.maxBytes)
@@ -193,14 +194,14 @@ func (m *pagesModel) Hold(*rapid.T) { holdAll(m.Node, "many") }
 func (m *pagesModel) Pass(t *rapid.T) {
 	m.now += time.Duration(rapid.IntRange(0, 45).Draw(t, "ms")) * time.Millisecond
 	m.Wall += rapid.Int64Range(0, 45).Draw(t, "wall")
-	m.Replica.Tick(m.now)
+	m.Replica.Expiry().Tick(m.now)
 }
 
 // Restore replaces the replica by a new one with the same index.
 func (m *pagesModel) Restore(*rapid.T) {
 	was := m.Replica.Index()
 	m.Replica = registry.NewReplica("n1")
-	m.Replica.Tick(m.now)
+	m.Replica.Expiry().Tick(m.now)
 	for i := range was {
 		m.Apply(&registry.Grant{NS: "default", ID: fmt.Sprint("new", i%3), TTL: 1000})
 	}
@@ -259,7 +260,7 @@ func (m *pagesModel) comparePages(t *rapid.T, got, want []byte) {
 		t.Fatalf("got\n%s\nwant\n%s", got, want)
 	}
 	for i := range fLeft {
-		if older := gLeft[i] - fLeft[i]; older < 0 || older > float64(registry.TickEvery.Milliseconds()) {
+		if older := gLeft[i] - fLeft[i]; older < 0 || older > float64(expiry.TickEvery.Milliseconds()) {
 			t.Fatalf("expires_in_ms is %v ms old:\n%s\nfresh\n%s", older, got, want)
 		}
 	}

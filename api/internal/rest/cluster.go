@@ -73,5 +73,5 @@ func (s *Admin) PostRelease(ctx context.Context, r *exchange.Request) (exchange.
 	}
 	result, err := s.Commit(ctx, &registry.Release{NS: r.NS, Service: service})
 	r.Audit("release", err, "ns", r.NS, "service", service)
-	return exchange.OK(wire.Released{Released: result.Buried, Revision: result.Revision}), err
+	return exchange.OK(wire.Released{Released: result.Affected, Revision: result.Revision}), err
 }

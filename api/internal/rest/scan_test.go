@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/mail"
 )
 
@@ -38,7 +39,7 @@ func newScanned(leases, mailboxes int) (n *backendtest.Node, advance func(time.D
 	n = backendtest.New(0)
 	var now time.Duration
 	n.Mono = func() time.Duration { return now }
-	n.Replica.Tick(now)
+	n.Replica.Expiry().Tick(now)
 	for i := range leases {
 		n.Apply(&registry.Grant{NS: "default", ID: fmt.Sprint("web-", i), TTL: 10_000})
 	}
@@ -46,8 +47,8 @@ func newScanned(leases, mailboxes int) (n *backendtest.Node, advance func(time.D
 		n.Apply(&registry.Send{NS: "default", ID: uuid.NewString(), Message: mail.MessageID(uuid.New()), TTL: 3_600_000, Body: mail.Body{Data: []byte("1")}})
 	}
 	return n, func(d time.Duration) {
-		for end := now + d; now < end; n.Replica.Tick(now) {
-			now += registry.TickEvery
+		for end := now + d; now < end; n.Replica.Expiry().Tick(now) {
+			now += expiry.TickEvery
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/node/config"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 func TestStopLeavesAndKillExpires(t *testing.T) {
@@ -110,7 +110,7 @@ func TestPerfectClonesDoNotShareAName(t *testing.T) {
 }
 
 func TestAgentWithoutDirOutwaitsItsPredecessor(t *testing.T) {
-	hold := []registry.Protection{{NS: wire.DefaultNS, Threshold: 0.1, MinPopulation: 2, MaxHold: time.Hour, Window: time.Minute}}
+	hold := []expiry.Protection{{NS: wire.DefaultNS, Threshold: 0.1, MinPopulation: 2, MaxHold: time.Hour, Window: time.Minute}}
 	for name, cfg := range map[string]config.Config{"expired": {}, "held": {Protection: hold}} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 1, cfg, func(t *testing.T, c *cluster) {

@@ -5,12 +5,13 @@ import (
 
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // fateOf implements incident.Config.Fate.
-func (f *follower) fateOf(epoch uint64) (fate registry.Fate) {
-	f.view(func(r *registry.Replica, mono time.Duration) { fate = r.FateOf(epoch, mono) })
+func (f *follower) fateOf(epoch uint64) (fate expiry.Fate) {
+	f.view(func(r *registry.Replica, mono time.Duration) { fate = r.Expiry().FateOf(epoch, mono) })
 	return fate
 }
 

@@ -22,7 +22,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/fdlimit"
 	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/raftstore/datadir"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 var (
@@ -94,7 +94,7 @@ func CheckListenAddr(setting, addr string) error {
 // them for every due lease of a protected namespace.
 const maxRules = 100
 
-func checkProtection(setting string, rules []registry.Protection) error {
+func checkProtection(setting string, rules []expiry.Protection) error {
 	mistakes := []error{requiref(len(rules) <= maxRules, "%s: %d rules; want at most %d", setting, len(rules), maxRules)}
 	type scope struct{ ns, service string }
 	seen := make(map[scope]bool)
@@ -107,7 +107,7 @@ func checkProtection(setting string, rules []registry.Protection) error {
 	return errors.Join(mistakes...)
 }
 
-func checkRule(p *registry.Protection) error {
+func checkRule(p *expiry.Protection) error {
 	name := describeRule(p)
 	return errors.Join(
 		requiref(namePattern.MatchString(p.NS), "%s: namespace: want [A-Za-z0-9._-]{1,64}", name),
@@ -121,7 +121,7 @@ func checkRule(p *registry.Protection) error {
 }
 
 // describeRule returns the name of a rule for errors.
-func describeRule(p *registry.Protection) string {
+func describeRule(p *expiry.Protection) string {
 	if p.Service == "" {
 		return fmt.Sprintf("protection of namespace %q", p.NS)
 	}

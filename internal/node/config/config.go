@@ -24,7 +24,7 @@ import (
 	"github.com/rollcall/rollcall/internal/memory"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/internal/secret"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // Config is the configuration of one node. [Config.Settings] has a row for each field that
@@ -114,7 +114,7 @@ type Config struct {
 	// Protection has a rule for each service or namespace whose leases are held
 	// instead of ended when too many fall silent at once. The leader uses its
 	// own rules, so all voters should have the same.
-	Protection []registry.Protection
+	Protection []expiry.Protection
 
 	Dev  bool // the node belongs to rollcall dev
 	Demo bool // the node belongs to rollcall dev --demo, whose controls the dashboard then shows
@@ -275,10 +275,10 @@ func (c *Config) joinsOthers() bool {
 }
 
 // Protection is one rule that holds leases when too many fall silent at once.
-type Protection = registry.Protection
+type Protection = expiry.Protection
 
 // withRuleDefaults returns a copy of the rules with the defaults in place.
-func withRuleDefaults(rules []registry.Protection) []registry.Protection {
+func withRuleDefaults(rules []expiry.Protection) []expiry.Protection {
 	rules = slices.Clone(rules)
 	for i := range rules {
 		p := &rules[i]

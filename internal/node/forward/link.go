@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 const (
@@ -101,7 +102,7 @@ func (l *Link) Run(ctx context.Context) error {
 // responses. After a transfer those are on their way, and say whether the request took effect.
 func (l *Link) retire() {
 	for l.failCalls(errors.New("the leader has changed"), func(c pendingCall) bool { return c.retryable || time.Since(l.heard) > retireWait }) > 0 {
-		time.Sleep(registry.TickEvery)
+		time.Sleep(expiry.TickEvery)
 	}
 	_ = l.stream.Close()
 }

@@ -23,7 +23,7 @@ func checkInterval(r *registry.Replica, mono, served time.Duration) time.Duratio
 	switch {
 	case r.Cascading():
 		return checkCascade
-	case r.Overdue(mono):
+	case r.NeedsEntry(mono):
 		return checkOverdue
 	case r.Leases().HasPinged():
 		return min(max(checkOverdue, served/5), CheckEvery)

@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 const suspensionLogAfter = 5 * time.Second
@@ -55,7 +57,7 @@ func (e evidence) countTime(r *registry.Replica, mono time.Duration) (missing er
 	case !e.log.Commits:
 		missing = errNoCommit
 	}
-	stalled := r.ObserveCommits(mono, registry.Uncommitted{
+	stalled := r.Expiry().ObserveCommits(mono, expiry.Uncommitted{
 		Refusing:     missing != nil,
 		InFlight:     e.log.Awaited,
 		Oldest:       e.log.Oldest,

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // Bounds of the expiry loop. The rules of expiry are in package registry.
@@ -26,23 +27,23 @@ func (l *Loop) tick(ctx context.Context, lead *tenure, mayRest bool) (rests bool
 	}
 	var (
 		stall                time.Duration
-		suspects, contenders []registry.Suspect
+		suspects, contenders []expiry.Overdue
 		due, urgent          decisions
 		checkIn              = CheckEvery
 		missing              error
 	)
 	l.cfg.Store.WithWriteLock(func(r *registry.Replica, mono time.Duration) {
-		stall = r.Tick(mono)
+		stall = r.Expiry().Tick(mono)
 		if judging {
 			missing = proof.countTime(r, mono)
-			contenders = r.SuspectContenders(mono, min(maxBurials, 3*MaxSuspects-queued))
+			contenders = r.Expiry().ListOverdueContenders(mono, min(maxBurials, 3*MaxSuspects-queued))
 			if queued < MaxSuspects {
-				suspects = r.Suspects(mono, MaxSuspects)
+				suspects = r.Expiry().ListOverdue(mono, MaxSuspects)
 			}
 			due.held, checkIn = r.Leases().CountHeld(), checkInterval(r, mono, time.Since(lead.began))
 		}
-		busy := len(suspects)+len(contenders)+queued > 0 || proof.log.Oldest >= registry.TickEvery
-		rests = mayRest && !busy && r.Rest(mono)
+		busy := len(suspects)+len(contenders)+queued > 0 || proof.log.Oldest >= expiry.TickEvery
+		rests = mayRest && !busy && r.Expiry().Rest(mono, r.NeedsEntry)
 	})
 	if stall > 0 {
 		l.metrics.stalls.Observe(stall.Seconds())
@@ -71,7 +72,7 @@ func (l *Loop) tick(ctx context.Context, lead *tenure, mayRest bool) (rests bool
 
 // decideSuspects decides which suspects expire and which are held. It looks for
 // their renewals in the collector without the replica's lock: a million may wait there.
-func (l *Loop) decideSuspects(suspects []registry.Suspect, due *decisions) {
+func (l *Loop) decideSuspects(suspects []expiry.Overdue, due *decisions) {
 	if len(suspects) == 0 {
 		return
 	}
@@ -82,14 +83,14 @@ func (l *Loop) decideSuspects(suspects []registry.Suspect, due *decisions) {
 	)
 	l.cfg.Store.WithWriteLock(func(r *registry.Replica, mono time.Duration) {
 		var all *registry.Expire
-		all, hold = r.Due(mono, MaxSuspects, suspects)
+		all, hold = r.Decide(mono, MaxSuspects, suspects)
 		expire = r.SplitByStall(all)
 	})
 	for _, x := range expire {
-		x.Burials = l.cfg.Collector.WithoutPending(x.Burials)
+		x.Expirations = l.cfg.Collector.WithoutPending(x.Expirations)
 	}
 	for _, h := range hold {
-		h.Burials = l.cfg.Collector.WithoutPending(h.Burials)
+		h.Expirations = l.cfg.Collector.WithoutPending(h.Expirations)
 	}
 	due.commands, due.reason, due.holding = splitDecisions(expire, hold), holdReason(hold), len(hold) > 0
 }
@@ -106,16 +107,16 @@ type decisions struct {
 // a larger entry would delay readers and the next tick while it is applied.
 func splitDecisions(bury []*registry.Expire, hold []*registry.Hold) (commands []registry.Command) {
 	for _, whole := range bury {
-		for part := range slices.Chunk(whole.Burials, maxBurials) {
+		for part := range slices.Chunk(whole.Expirations, maxBurials) {
 			e := *whole
-			e.Burials = part
+			e.Expirations = part
 			commands = append(commands, &e)
 		}
 	}
 	for _, whole := range hold {
-		for part := range slices.Chunk(whole.Burials, maxBurials) {
+		for part := range slices.Chunk(whole.Expirations, maxBurials) {
 			h := *whole
-			h.Burials = part
+			h.Expirations = part
 			commands = append(commands, &h)
 		}
 	}

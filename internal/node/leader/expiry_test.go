@@ -5,29 +5,30 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // TestDecisionsInParts: the parts have all leases in the order of the leader, and each part
 // repeats what holds for all of them.
 func TestDecisionsInParts(t *testing.T) {
-	burials := make([]registry.Burial, 2*maxBurials+7)
+	burials := make([]expiry.Expiration, 2*maxBurials+7)
 	for i := range burials {
 		burials[i].Epoch = uint64(i + 1)
 	}
-	bury := &registry.Expire{Term: 7, StallMS: 40, Burials: burials}
-	hold := &registry.Hold{Term: 7, NS: "n", Service: "web", MaxMS: 9, Reason: "why", Burials: burials}
-	few := &registry.Hold{Term: 7, NS: "m", Burials: burials[:1]}
-	var buried, held []registry.Burial
+	bury := &registry.Expire{Term: 7, StallMS: 40, Expirations: burials}
+	hold := &registry.Hold{Term: 7, NS: "n", Service: "web", MaxMS: 9, Reason: "why", Expirations: burials}
+	few := &registry.Hold{Term: 7, NS: "m", Expirations: burials[:1]}
+	var buried, held []expiry.Expiration
 	for i, c := range splitDecisions([]*registry.Expire{bury}, []*registry.Hold{hold, few}) {
 		switch c := c.(type) {
 		case *registry.Expire:
-			buried = append(buried, c.Burials...)
-			if len(held) > 0 || len(c.Burials) > maxBurials || c.Term != 7 || c.StallMS != 40 {
-				t.Errorf("part %d: %d burials of term %d, stall %d", i, len(c.Burials), c.Term, c.StallMS)
+			buried = append(buried, c.Expirations...)
+			if len(held) > 0 || len(c.Expirations) > maxBurials || c.Term != 7 || c.StallMS != 40 {
+				t.Errorf("part %d: %d burials of term %d, stall %d", i, len(c.Expirations), c.Term, c.StallMS)
 			}
 		case *registry.Hold:
-			held = append(held, c.Burials...)
-			if len(c.Burials) > maxBurials || c.NS == "n" && (c.Service != "web" || c.MaxMS != 9 || c.Reason != "why") {
+			held = append(held, c.Expirations...)
+			if len(c.Expirations) > maxBurials || c.NS == "n" && (c.Service != "web" || c.MaxMS != 9 || c.Reason != "why") {
 				t.Errorf("part %d: %+v", i, c)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // Log is the leader's sink: each batch becomes one entry of the Raft log,
@@ -19,7 +20,7 @@ type Log struct {
 	store *raftstore.Store
 
 	mu   sync.Mutex // orders stamps as the log orders entries
-	last registry.LeaseTime
+	last expiry.LeaseTime
 }
 
 // NewLog returns the sink for one term of a node.
@@ -29,8 +30,8 @@ func NewLog(node string, store *raftstore.Store) *Log {
 	return l
 }
 
-func (l *Log) leaseClock() (now registry.LeaseTime) {
-	l.store.View(func(r *registry.Replica, mono time.Duration) { now = r.Clock(mono) })
+func (l *Log) leaseClock() (now expiry.LeaseTime) {
+	l.store.View(func(r *registry.Replica, mono time.Duration) { now = r.Expiry().Clock(mono) })
 	return now
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // Peers tells what other servers said about rules levels when they last connected.
@@ -55,7 +56,7 @@ type Config struct {
 	IsStopping      func() bool     // the node takes no more requests
 	ReachedByQuorum func() bool     // a majority of the voters can forward renewals
 	HasBacklog      func() bool     // a follower has reported a backlog of renewals
-	LostFollower    func() bool     // a follower has just gone, see registry.Uncommitted
+	LostFollower    func() bool     // a follower has just gone, see expiry.Uncommitted
 	IsSettled       func() bool     // the node is ready, so that Refresh has nothing to wait for
 
 	// Run calls BeforeTick with the time at which the tick was due and the time since which it has
@@ -108,7 +109,7 @@ type serveDone struct {
 // leadership. While this node serves as leader, it also proposes the expiry of leases, after the
 // renewals that arrived before. While nothing happens or falls due, it rests between fewer ticks.
 func (l *Loop) Run(ctx context.Context) {
-	every := min(registry.TickEvery*time.Duration(l.cfg.Calm), registry.RestEvery)
+	every := min(expiry.TickEvery*time.Duration(l.cfg.Calm), expiry.RestEvery)
 	tick := time.NewTimer(every)
 	defer tick.Stop()
 	changes := l.cfg.Store.Leadership()
@@ -137,7 +138,7 @@ func (l *Loop) Run(ctx context.Context) {
 			l.cfg.Refresh()
 			period := every
 			if wake = nil; rests {
-				period, wake = registry.RestEvery, l.cfg.Activity.noted
+				period, wake = expiry.RestEvery, l.cfg.Activity.noted
 			}
 			tick.Reset(backoff.UntilTick(began, period))
 		}
@@ -151,7 +152,7 @@ func (l *Loop) changeLeadership(lead *tenure, change raftstore.Leadership) *tenu
 		return nil
 	}
 	l.cfg.Logger.Info("elected leader", "term", change.Term)
-	l.cfg.Store.WithWriteLock(func(r *registry.Replica, _ time.Duration) { r.Lead(change.Term) })
+	l.cfg.Store.WithWriteLock(func(r *registry.Replica, _ time.Duration) { r.Expiry().Lead(change.Term) })
 	l.cfg.Terms.leading.Store(change.Term)
 	l.metrics.elections.Inc()
 	return &tenure{term: change.Term}
@@ -166,7 +167,7 @@ func (l *Loop) stopLeading(lead *tenure) {
 	if lead.log != nil {
 		l.cfg.Route.DropSink(lead.log)
 	}
-	l.cfg.Store.WithWriteLock(func(r *registry.Replica, _ time.Duration) { r.Depose() })
+	l.cfg.Store.WithWriteLock(func(r *registry.Replica, _ time.Duration) { r.Expiry().Depose() })
 }
 
 // proposeServe proposes the Serve command with which a term of service begins, once the
@@ -227,7 +228,7 @@ func (l *Loop) beginService(lead *tenure, done serveDone) {
 		return
 	}
 	term, ok := uint64(0), false
-	l.cfg.Store.View(func(r *registry.Replica, _ time.Duration) { term, ok = r.Serving() })
+	l.cfg.Store.View(func(r *registry.Replica, _ time.Duration) { term, ok = r.Expiry().Serving() })
 	if !ok || term != lead.term {
 		return
 	}

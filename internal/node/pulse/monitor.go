@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 )
 
 // Every is how often the leader sends its followers a pulse of 48 bytes.
@@ -156,7 +156,7 @@ func (m *Monitor) IsSilent(server string, pulses uint64) bool {
 // ReachedByQuorum reports whether a majority of the voters can forward renewals to this leader.
 // Raft's commits do not show that, because they use only connections that the leader opens.
 func (m *Monitor) ReachedByQuorum() bool {
-	const mayMiss = uint64(registry.StallAfter/Every) - 1 // the next pulse leaves StallAfter after the last one with a response
+	const mayMiss = uint64(expiry.StallAfter/Every) - 1 // the next pulse leaves StallAfter after the last one with a response
 	return m.quorumMissedAtMost(mayMiss)
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -39,8 +40,8 @@ func (s *step) command(live *lease.Lease, term uint64) (registry.Command, error)
 	case "evict":
 		return &registry.Evict{NS: s.NS, ID: s.ID}, nil
 	case "expire":
-		expiry := registry.Burial{Epoch: live.Epoch, Seq: live.Seq, AgeMS: live.TTL + overdueMS, OverdueMS: overdueMS}
-		return &registry.Expire{Term: term, Burials: []registry.Burial{expiry}}, nil
+		e := expiry.Expiration{Epoch: live.Epoch, Seq: live.Seq, AgeMS: live.TTL + overdueMS, OverdueMS: overdueMS}
+		return &registry.Expire{Term: term, Expirations: []expiry.Expiration{e}}, nil
 	}
 	return nil, fmt.Errorf("unknown action %q", s.Action)
 }

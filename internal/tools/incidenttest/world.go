@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
@@ -125,7 +126,7 @@ func (w *World) Pass(ms int64) {
 				delete(w.Silent, id)
 			} else if age := w.Wall - w.Silent[id]; age >= int64(l.TTL) {
 				delete(w.Silent, id)
-				w.MustApply(&registry.Expire{Term: 1, Burials: []registry.Burial{{Epoch: l.Epoch, Seq: l.Seq, AgeMS: uint32(age)}}})
+				w.MustApply(&registry.Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: l.Epoch, Seq: l.Seq, AgeMS: uint32(age)}}})
 			}
 		}
 	}

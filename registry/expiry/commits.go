@@ -1,10 +1,8 @@
-package registry
+package expiry
 
 import (
 	"slices"
 	"time"
-
-	"github.com/rollcall/rollcall/registry/core"
 )
 
 const (
@@ -48,60 +46,25 @@ type Uncommitted struct {
 // before the lease was due. Its renewal may be queued on a follower behind such a request,
 // where the leader cannot see it. That wait is too short for a follower with a backlog, so
 // slow commits are one continuous stall while there is one.
-func (r *Replica) ObserveCommits(mono time.Duration, u Uncommitted) (stalled bool) {
-	c := &r.deadlines.commits
+func (d *Tracker) ObserveCommits(mono time.Duration, u Uncommitted) (stalled bool) {
+	c := &d.commits
 	c.observeLatency(mono, u.InFlight)
 	c.observeWait(max(u.Oldest, u.InFlight))
 	if u.InFlight >= StallAfter {
 		c.slowUntil = mono + 2*StallAfter
 	}
-	if u.LostFollower && r.deadlines.role.judging {
-		r.deadlines.crowd.interrupt(r.deadlines.now())
+	if u.LostFollower && d.role.serving {
+		d.storm.interrupt(d.now())
 	}
 	stalled = u.Refusing || u.Unreachable || u.InFlight >= c.stallAfter() || u.Backlog && mono < c.slowUntil
-	r.Obstruct(mono, stalled)
+	d.SetCommitStall(mono, stalled)
 	return stalled
 }
 
-// ExpiryStatus returns whether this serving leader has suspended expiry, and by how much
+// Status returns whether this serving leader has suspended expiry, and by how much
 // slow commits delay it. Both are zero on other nodes.
-func (r *Replica) ExpiryStatus(mono time.Duration) (suspended bool, delay time.Duration) {
-	d := r.deadlines
-	return d.role.judging && !d.mayJudge(mono), time.Duration(d.commits.delay()) * time.Millisecond
-}
-
-// noteRetries postpones the expiry of leases whose renewals an entry repeats, if commits are
-// so slow that requests time out. A holder that gets no acknowledgement retries the same
-// seq, which renews nothing, but the holder is not silent and the fault is the cluster's.
-// Its next retry waits on a follower and again on the leader, so the lease gets the delay twice.
-func (r *Replica) noteRetries(e *Entry, out *Outcome) {
-	d := r.deadlines
-	delay := d.commits.delay()
-	if delay < timeoutDelayMS {
-		return
-	}
-	for i, result := range out.Results {
-		for j := range result.Beats {
-			if result.Beats[j].Code != core.Duplicate {
-				continue
-			}
-			if slot, alive := r.leases.FindEpoch(renewedEpoch(e.Commands[i], j)); alive && !r.leases.At(slot).FollowsParent() {
-				_, _, ttl := d.leases(slot)
-				d.scheduleCheck(slot, d.present+LeaseTime(ttl)+2*delay)
-			}
-		}
-	}
-}
-
-// renewedEpoch returns the epoch of a command's heartbeat i, or 0 for other commands.
-func renewedEpoch(c Command, i int) (epoch uint64) {
-	switch c := c.(type) {
-	case *Renew:
-		epoch, _ = c.Beats.At(i)
-	case *RenewNamed:
-		epoch = c.Epoch
-	}
-	return epoch
+func (d *Tracker) Status(mono time.Duration) (suspended bool, delay time.Duration) {
+	return d.role.serving && !d.mayDecide(mono), time.Duration(d.commits.delay()) * time.Millisecond
 }
 
 // slowCommits tracks the commits that take StallAfter or longer. The zero value is ready.

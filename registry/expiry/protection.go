@@ -1,8 +1,7 @@
-package registry
+package expiry
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/registry/core"
@@ -72,9 +71,9 @@ func (s *scope) refill(now LeaseTime) {
 func (s *scope) recheckAfter() LeaseTime { return max(repeatMS, LeaseTime(s.held/heldLooks)) }
 
 // newHold returns a Hold of the scope, without leases.
-func (s *scope) newHold(term uint64) *Hold {
-	return &Hold{
-		Term: term, NS: s.NS, Service: s.Service, Reason: s.reason(),
+func (s *scope) newHold() Hold {
+	return Hold{
+		NS: s.NS, Service: s.Service, Reason: s.reason(),
 		MaxMS: uint64(s.MaxHold.Milliseconds()), RestMS: uint64(s.restAfterHold().Milliseconds()),
 	}
 }
@@ -91,11 +90,14 @@ func (s *scope) reason() string {
 	return reason
 }
 
-// guard tells the judge which due leases to hold: those of a protected scope in which too
+// protector tells the judge which due leases to hold: those of a protected scope in which too
 // many leases fell silent. It belongs to one replica, and counts the events that this
 // replica applies. The holds themselves are in the State.
-type guard struct {
-	state   *State
+type protector struct {
+	core       *core.State
+	leases     *lease.Reader
+	contenders Contenders
+
 	scopes  map[serviceName]*scope
 	due     []uint32  // leases of protected scopes that are due in this judgement
 	awaited uint64    // last epoch of a decision that has not been applied, or 0
@@ -106,53 +108,57 @@ type guard struct {
 type verdict uint8
 
 const (
-	buries verdict = iota
+	expires verdict = iota
 	holds
 	waits // it is held already, and stays held
 )
 
-func newGuard(s *State) *guard { return &guard{state: s} }
-
-// protect replaces all rules and resets the counts.
-func (g *guard) protect(rules []Protection) {
-	g.scopes = make(map[serviceName]*scope, len(rules))
+// Protect sets the rules by which this node holds leases when many fall silent at
+// once. Without rules it holds none. Call it once, since it resets the counts of earlier
+// rules. Each scope may have one rule, and all fields except Service and Rate must be
+// positive.
+func (d *Tracker) Protect(rules []Protection) {
+	d.protector.scopes = make(map[serviceName]*scope, len(rules))
 	for _, p := range rules {
-		g.scopes[p.scope()] = &scope{Protection: p, expired: newWindow(p.Window)}
+		d.protector.scopes[p.scope()] = &scope{Protection: p, expired: newWindow(p.Window)}
 	}
 }
 
+// HasProtection reports whether Protect has set a rule.
+func (d *Tracker) HasProtection() bool { return len(d.protector.scopes) > 0 }
+
 // scopeOf returns the scope that protects the leases of a service, or nil.
-func (g *guard) scopeOf(name serviceName) *scope {
+func (g *protector) scopeOf(name serviceName) *scope {
 	if s := g.scopes[name]; s != nil {
 		return s
 	}
 	return g.scopes[serviceName{ns: name.ns}]
 }
 
-func (g *guard) serviceOf(slot uint32) serviceName {
-	group := g.state.leases.Group(g.state.leases.At(slot).Group)
+func (g *protector) serviceOf(slot uint32) serviceName {
+	group := g.leases.Group(g.leases.At(slot).Group)
 	return serviceName{group.NS(), group.Service}
 }
 
 // protects tells whether a lease belongs to a protected scope. A contender never does: once it
 // is overdue it has stopped working, and holding it would only stall its lock.
-func (g *guard) protects(slot uint32) bool {
-	l := g.state.leases.At(slot)
+func (g *protector) protects(slot uint32) bool {
+	l := g.leases.At(slot)
 	return len(g.scopes) > 0 && g.scopeOf(g.serviceOf(slot)) != nil && !l.IsContender() && l.IsProtectable()
 }
 
 // decisionPending tells whether an earlier decision has not been applied yet. Until then the
 // leases cannot be counted. If the decision got lost, the guard waits only for timeout.
-func (g *guard) decisionPending(now, timeout LeaseTime) bool {
+func (g *protector) decisionPending(now, timeout LeaseTime) bool {
 	return g.awaited != 0 && now-g.since < timeout
 }
 
-func (g *guard) awaitDecision(epoch uint64, now LeaseTime) { g.awaited, g.since = epoch, now }
+func (g *protector) awaitDecision(epoch uint64, now LeaseTime) { g.awaited, g.since = epoch, now }
 
 // countSilent counts the silent leases of every scope that has due leases.
-func (g *guard) countSilent(now LeaseTime, clusterMS uint64) {
+func (g *protector) countSilent(now LeaseTime, clusterMS uint64) {
 	for _, slot := range g.due {
-		if s := g.scopeOf(g.serviceOf(slot)); g.state.leases.At(slot).State != lease.Held {
+		if s := g.scopeOf(g.serviceOf(slot)); g.leases.At(slot).State != lease.Held {
 			s.due++
 		}
 	}
@@ -164,7 +170,7 @@ func (g *guard) countSilent(now LeaseTime, clusterMS uint64) {
 }
 
 // countScope updates the counts of a scope, in which at least one lease is due or held.
-func (g *guard) countScope(s *scope, now LeaseTime, clusterMS uint64) {
+func (g *protector) countScope(s *scope, now LeaseTime, clusterMS uint64) {
 	living, held := g.countLeases(s)
 	expired := s.expired.sum(clusterMS)
 	s.silent, s.population, s.held = expired+held+s.due, living+expired, held
@@ -174,16 +180,16 @@ func (g *guard) countScope(s *scope, now LeaseTime, clusterMS uint64) {
 
 // countLeases returns how many protectable leases a scope has, and how many of them are held. The
 // scope of a namespace does not include services that have a scope of their own, nor contenders.
-func (g *guard) countLeases(s *scope) (living, held int) {
-	all := g.state.leases.TallyOf(s.NS, s.Service)
+func (g *protector) countLeases(s *scope) (living, held int) {
+	all := g.leases.TallyOf(s.NS, s.Service)
 	living, held = int(all.Protected), int(all.HeldProtected)
 	if s.Service != "" {
 		return living, held
 	}
-	living -= g.state.locks.ProtectableContenders(s.NS)
+	living -= g.contenders.ProtectableContenders(s.NS)
 	for name := range g.scopes {
 		if name.ns == s.NS && name.service != "" {
-			own := g.state.leases.TallyOf(name.ns, name.service)
+			own := g.leases.TallyOf(name.ns, name.service)
 			living, held = living-int(own.Protected), held-int(own.HeldProtected)
 		}
 	}
@@ -191,97 +197,26 @@ func (g *guard) countLeases(s *scope) (living, held int) {
 }
 
 // decide decides about one due lease, after countSilent.
-func (g *guard) decide(slot uint32, clusterMS uint64) verdict {
+func (g *protector) decide(slot uint32, clusterMS uint64) verdict {
 	name := g.serviceOf(slot)
-	s, h := g.scopeOf(name), g.state.leases.HoldOf(name.ns, name.service)
-	switch held := g.state.leases.At(slot).State == lease.Held; {
+	s, h := g.scopeOf(name), g.leases.HoldOf(name.ns, name.service)
+	switch held := g.leases.At(slot).State == lease.Held; {
 	case h != nil && h.HasEnded(clusterMS), !s.tripped:
-		return buries
+		return expires
 	case !held:
 		return holds
 	case s.tokens >= 1:
 		s.tokens--
-		return buries
+		return expires
 	}
 	return waits
 }
 
 // resetCounts clears the due leases and their counts after a judgement.
-func (g *guard) resetCounts() {
+func (g *protector) resetCounts() {
 	for _, slot := range g.due {
 		s := g.scopeOf(g.serviceOf(slot))
 		s.due, s.silent = 0, 0
 	}
 	g.due = g.due[:0]
-}
-
-// noteApplied counts the leases that an entry ended, and notes whether the awaited decision
-// was applied.
-func (g *guard) noteApplied(e *Entry, out *Outcome) {
-	if len(g.scopes) == 0 {
-		return
-	}
-	for i := range out.Events {
-		if ev := &out.Events[i]; ev.Type == EventExpired && ev.Before.IsProtectable() && !slices.Contains(out.Locks, core.Identity{NS: ev.NS, ID: ev.ID}) {
-			if s := g.scopeOf(serviceName{ev.NS, ev.Service}); s != nil {
-				s.expired.add(g.state.core.ClusterMS)
-			}
-		}
-	}
-	for _, c := range e.Commands {
-		if b := BurialsOf(c); len(b) > 0 && b[len(b)-1].Epoch == g.awaited {
-			g.awaited = 0
-		}
-	}
-}
-
-// BurialsOf returns the leases of an Expire or a Hold, and nil for other commands.
-func BurialsOf(c Command) []Burial {
-	switch c := c.(type) {
-	case *Expire:
-		return c.Burials
-	case *Hold:
-		return c.Burials
-	}
-	return nil
-}
-
-// windowParts is the number of parts of a window.
-const windowParts = 20
-
-// window counts events of the recent past. It slides in steps of a twentieth of its length,
-// so events are forgotten late by at most one step.
-type window struct {
-	part   uint64 // length of a part in milliseconds
-	newest uint64 // number of the newest part
-	counts [windowParts + 1]int
-}
-
-func newWindow(length time.Duration) window {
-	return window{part: max(1, uint64(length.Milliseconds())/windowParts)}
-}
-
-// slide moves the window forward to a time. An earlier time does not move it.
-func (w *window) slide(ms uint64) {
-	to := ms / w.part
-	if to > w.newest+windowParts {
-		w.newest, w.counts = to, [windowParts + 1]int{}
-	}
-	for w.newest < to {
-		w.newest++
-		w.counts[w.newest%(windowParts+1)] = 0
-	}
-}
-
-func (w *window) add(ms uint64) {
-	w.slide(ms)
-	w.counts[w.newest%(windowParts+1)]++
-}
-
-func (w *window) sum(ms uint64) (sum int) {
-	w.slide(ms)
-	for _, n := range w.counts {
-		sum += n
-	}
-	return sum
 }

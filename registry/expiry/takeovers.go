@@ -1,4 +1,4 @@
-package registry
+package expiry
 
 import (
 	"time"
@@ -55,18 +55,19 @@ func (ts *takeovers) add(epoch uint64, t takeover) {
 	ts.byEpoch[epoch] = t
 }
 
-// noteTakeover is called before a grant replaces the lease in slot. continues is Grant.Continues.
-func (d *Deadlines) noteTakeover(slot uint32, continues uint64) {
-	l := d.guard.state.leases.At(slot)
+// NoteTakeover is called before a grant replaces the lease in slot. holderLives says that its
+// holder is known to be alive.
+func (d *Tracker) NoteTakeover(slot uint32, holderLives bool) {
+	l := d.leases.At(slot)
 	if l.IsPinged() || l.Relations().Owner != "" { // people and devices register again whenever they reconnect
 		return
 	}
 
 	t := takeover{at: d.present, fate: FateUnknown}
 	switch {
-	case continues == l.Epoch, d.guard.state.entry.inTxn: // in a Txn, a node changes what no Patch can, such as the TTL
+	case holderLives:
 		t.fate = FateAlive
-	case sendsHeartbeats(l) && !d.guard.isHolding(d.guard.serviceOf(slot)):
+	case sendsHeartbeats(l) && !d.protector.isHolding(d.protector.serviceOf(slot)):
 		t.fate = FatePending
 		t.renewedAt = d.lastRenewal(slot)
 	}
@@ -75,58 +76,36 @@ func (d *Deadlines) noteTakeover(slot uint32, continues uint64) {
 
 func sendsHeartbeats(l *lease.Live) bool { return l.Seq > 0 && !l.FollowsParent() }
 
-// noteRefusal is called when a request is refused because its epoch has ended.
-func (d *Deadlines) noteRefusal(epoch uint64) {
+// NoteRefusal is called when a request is refused because its epoch has ended.
+func (d *Tracker) NoteRefusal(epoch uint64) {
 	if t, known := d.takeovers.byEpoch[epoch]; known {
 		t.fate = FateAlive
 		d.takeovers.byEpoch[epoch] = t
 	}
 }
 
-// noteHolds notes whether a hold has begun with an entry.
-func (d *Deadlines) noteHolds(out *Outcome) {
-	if out.Holds > 0 {
-		d.takeovers.holdAt = d.present
-	}
-}
-
-// refuseHolder is deadEpochResult for a request that only the holder of the epoch sends.
-func (s *State) refuseHolder(ns, id string, epoch uint64) Result {
-	s.noteRefusal(ns, id, epoch)
-	return s.deadEpochResult(ns, id, epoch)
-}
-
-// noteRefusal tells the timer of a refused request. It ignores the epoch of another id, for which the sender may
-// have no permission.
-func (s *State) noteRefusal(ns, id string, epoch uint64) {
-	if s.certificates.ofEpoch(ns, id, epoch) != nil {
-		s.timer.noteRefusal(epoch)
-	}
-}
-
 // isHolding reports whether protection holds the overdue leases of a service.
-func (g *guard) isHolding(name serviceName) bool {
-	h := g.state.leases.HoldOf(name.ns, name.service)
-	return h != nil && !h.HasEnded(g.state.core.ClusterMS)
+func (g *protector) isHolding(name serviceName) bool {
+	h := g.leases.HoldOf(name.ns, name.service)
+	return h != nil && !h.HasEnded(g.core.ClusterMS)
 }
 
 // FateOf returns the fate of the holder of an epoch that was taken over. Only the serving leader finds that a holder
 // was killed.
-func (r *Replica) FateOf(epoch uint64, mono time.Duration) Fate {
-	d := r.deadlines
+func (d *Tracker) FateOf(epoch uint64, mono time.Duration) Fate {
 	t := d.takeovers.byEpoch[epoch]
 	if t.fate != FatePending {
 		return t.fate
 	}
 
-	ended := r.certificates.byEpoch[epoch] // without it, a refusal goes unnoticed
-	if ended == nil || !d.wasReachableSince(t.renewedAt) || d.takeovers.holdAt >= t.renewedAt {
+	ended, isKept := d.ends.EndRecordOf(epoch) // without it, a refusal goes unnoticed
+	if !isKept || !d.wasReachableSince(t.renewedAt) || d.takeovers.holdAt >= t.renewedAt {
 		return FateUnknown
 	}
 
 	ttl := LeaseTime(ended.TTL)
 	due := max(t.at+ttl+margin(ended.TTL), d.pauses.graceFrom+ttl/2) + d.commits.delay()
-	if !d.mayJudge(mono) || d.read(mono) < due {
+	if !d.mayDecide(mono) || d.Read(mono) < due {
 		return FatePending
 	}
 	return FateKilled
@@ -134,10 +113,10 @@ func (r *Replica) FateOf(epoch uint64, mono time.Duration) Fate {
 
 // wasReachableSince reports whether this node has served as the leader since a renewal, without a long pause. Otherwise
 // the holder may have stopped cleanly while nobody could take its leave.
-func (d *Deadlines) wasReachableSince(renewedAt LeaseTime) bool {
+func (d *Tracker) wasReachableSince(renewedAt LeaseTime) bool {
 	// A lease that was loaded counts as renewed up to TickCap later.
 	servedAt := d.role.since + LeaseTime(TickCap/time.Millisecond)
-	if !d.role.judging || renewedAt <= servedAt {
+	if !d.role.serving || renewedAt <= servedAt {
 		return false
 	}
 	return d.pauses.stalledSince(renewedAt) <= clearlyMS

@@ -1,4 +1,4 @@
-package registry
+package expiry
 
 import "time"
 
@@ -18,14 +18,14 @@ const (
 
 // Rest reports whether nothing falls due here within RestEvery. Call it after Tick, and after the
 // decisions of that tick. If it returns true, the next Tick may take that long without being late.
-func (r *Replica) Rest(mono time.Duration) bool {
-	d := r.deadlines
+// needsEntry reports whether the state machine has work at a time.
+func (d *Tracker) Rest(mono time.Duration, needsEntry func(mono time.Duration) bool) bool {
 	if mono < d.clock.waryUntil || d.wheel.Len()+d.locks.Len() > maxRestingLeases {
 		return false
 	}
-	if d.role.judging {
+	if d.role.serving {
 		ping, hasPings := d.pings.Min()
-		if d.now() < d.busyUntil || !d.mayJudge(mono) || d.commits.delay() > 0 || r.Overdue(mono+RestEvery) ||
+		if d.now() < d.busyUntil || !d.mayDecide(mono) || d.commits.delay() > 0 || needsEntry(mono+RestEvery) ||
 			hasPings && ping.at <= d.clusterTime(d.now())+noticeMS {
 			return false
 		}
@@ -35,7 +35,7 @@ func (r *Replica) Rest(mono time.Duration) bool {
 }
 
 // scheduleExpiry is scheduleCheck for the time at which a silent lease expires.
-func (d *Deadlines) scheduleExpiry(slot uint32, at LeaseTime) {
+func (d *Tracker) scheduleExpiry(slot uint32, at LeaseTime) {
 	if at > d.now()+noticeMS {
 		at -= noticeMS
 	}

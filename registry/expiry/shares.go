@@ -1,4 +1,4 @@
-package registry
+package expiry
 
 // expiryShare is how many leases of each service per second expire ahead of the other due leases. So
 // a mass expiry in some services hardly delays the others.
@@ -21,9 +21,9 @@ func (s *expiryShares) take(group uint32, now LeaseTime) bool {
 
 // park queues a due lease for Suspects. Protected leases keep their order: the guard would let those
 // that went ahead expire before it has counted the rest.
-func (d *Deadlines) park(slot uint32) {
+func (d *Tracker) park(slot uint32) {
 	w := d.wheelOf(slot)
-	if w != d.locks && !d.guard.protects(slot) && d.shares.take(d.guard.state.leases.At(slot).Group, d.now()) {
+	if w != d.locks && !d.protector.protects(slot) && d.shares.take(d.leases.At(slot).Group, d.now()) {
 		w.ParkAhead(slot)
 	} else {
 		w.Park(slot)

@@ -1,4 +1,4 @@
-package registry
+package expiry
 
 import "github.com/rollcall/rollcall/registry/internal/ordered"
 
@@ -21,26 +21,25 @@ func newPingDeadlines() ordered.Set[pingDeadline] {
 	return ordered.New(degree, func(a, b pingDeadline) bool { return a.at < b.at || a.at == b.at && a.slot < b.slot })
 }
 
-func (d *Deadlines) isPinged(slot uint32) bool {
-	return d.guard.state.leases.At(slot).IsPinged()
+func (d *Tracker) isPinged(slot uint32) bool {
+	return d.leases.At(slot).IsPinged()
 }
 
-func (d *Deadlines) startPinged(slot, ttl uint32) {
-	s := d.guard.state
-	at := LeaseTime(s.leases.Pings()[s.leases.At(slot).Epoch]) + LeaseTime(ttl)
+func (d *Tracker) startPinged(slot, ttl uint32) {
+	at := LeaseTime(d.leases.Pings()[d.leases.At(slot).Epoch]) + LeaseTime(ttl)
 	*d.deadline(slot) = at
 	d.pings.ReplaceOrInsert(pingDeadline{at, slot})
 }
 
 // clusterTime estimates the cluster time at a reading of the judge's time. On the leader the
 // estimate is never ahead, since an entry is applied after it got its time.
-func (d *Deadlines) clusterTime(now LeaseTime) LeaseTime {
-	return LeaseTime(d.guard.state.core.ClusterMS) + min(now-d.lastEntry, aheadMax)
+func (d *Tracker) clusterTime(now LeaseTime) LeaseTime {
+	return LeaseTime(d.core.ClusterMS) + min(now-d.lastEntry, maxAheadMS)
 }
 
 // deadlineAt returns the deadline of any lease in the judge's time, as of a reading of that time.
 // It changes nothing.
-func (d *Deadlines) deadlineAt(slot uint32, now LeaseTime) LeaseTime {
+func (d *Tracker) deadlineAt(slot uint32, now LeaseTime) LeaseTime {
 	at := d.at[slot>>deadBits][slot%deadChunk]
 	if d.isPinged(slot) {
 		return now + at - d.clusterTime(now)
@@ -49,7 +48,7 @@ func (d *Deadlines) deadlineAt(slot uint32, now LeaseTime) LeaseTime {
 }
 
 // scheduleOverduePings moves pinged leases that are past their deadline to the wheel. Its work is bounded.
-func (d *Deadlines) scheduleOverduePings() {
+func (d *Tracker) scheduleOverduePings() {
 	now := d.now()
 	for range dueWork {
 		first, some := d.pings.Min()
@@ -61,8 +60,8 @@ func (d *Deadlines) scheduleOverduePings() {
 	}
 }
 
-// pingBurialTime is burialTime for a pinged lease.
-func (d *Deadlines) pingBurialTime(slot, ttl uint32) LeaseTime {
+// pingExpiryTime is expiryTime for a pinged lease.
+func (d *Tracker) pingExpiryTime(slot, ttl uint32) LeaseTime {
 	return PingExpiry(d.deadlineAt(slot, d.now()), max(d.role.since, d.pauses.graceFrom), ttl)
 }
 
@@ -75,7 +74,7 @@ func PingExpiry(deadline, resumed LeaseTime, ttl uint32) LeaseTime {
 }
 
 // recheckAfter returns the time until an overdue lease that is not buried now is checked again.
-func (d *Deadlines) recheckAfter(slot, ttl uint32) LeaseTime {
+func (d *Tracker) recheckAfter(slot, ttl uint32) LeaseTime {
 	if d.isPinged(slot) { // a new leader does not wait 3T/4 for it
 		return repeatMS
 	}

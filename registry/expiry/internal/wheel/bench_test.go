@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/rollcall/rollcall/registry/wheel"
+	"github.com/rollcall/rollcall/registry/expiry/internal/wheel"
 )
 
 // ttl is how many ticks ahead the benchmarks schedule: some 12 s of 20 ms.

@@ -7,7 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/rollcall/rollcall/registry/wheel"
+	"github.com/rollcall/rollcall/registry/expiry/internal/wheel"
 )
 
 // model is a simple wheel that checks every item at every tick.
