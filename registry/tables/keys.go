@@ -11,10 +11,13 @@ func (r *Reader) KeepsDrain(ns, id string) bool {
 	return r.core.Rules >= core.DrainRules && r.Get(Key{Table: Drains, NS: ns, Name: id}) != ""
 }
 
-// IsDeclared reports whether an instance, a machine or a job of that id is declared. It is false below FleetRules.
+// IsDeclared reports whether an instance, a machine or a job of that id is declared. It is false
+// below core.FleetRules.
 func (r *Reader) IsDeclared(ns, id string) bool {
-	return r.core.Rules >= core.FleetRules && r.Version(Expectations) != 0 &&
-		r.Get(Key{Table: Expectations, NS: ns, Name: declaredPrefix + id}) != ""
+	if r.core.Rules < core.FleetRules || r.Version(Expectations) == 0 {
+		return false
+	}
+	return r.Get(Key{Table: Expectations, NS: ns, Name: declaredPrefix + id}) != ""
 }
 
 // declaredPrefix comes before the id in the name of a declared instance, machine or job.

@@ -27,15 +27,19 @@ type Record struct {
 	Value string
 }
 
-// prefix begins the keys of the persisted records, which are of record.KindMeta.
+// prefix begins the keys of the persisted records of every table, which are of record.KindMeta.
 const prefix = "incident"
 
 func (k Key) encode() []byte {
-	return append(record.AppendString(append([]byte(prefix), k.Table), k.NS), k.Name...)
+	dst := append([]byte(prefix), k.Table)
+	dst = record.AppendString(dst, k.NS)
+	return append(dst, k.Name...)
 }
 
 func (r Record) digest() uint64 {
-	return digest.MixString(digest.MixString(digest.MixString(uint64(r.Table)+1, r.NS), r.Name), r.Value)
+	h := digest.MixString(uint64(r.Table)+1, r.NS)
+	h = digest.MixString(h, r.Name)
+	return digest.MixString(h, r.Value)
 }
 
 // Reader reads the tables of a Store. Its methods may run concurrently.
@@ -52,22 +56,26 @@ type Store struct {
 	stored uint64 // during a load: how many records there must be
 
 	unflushed map[Key]bool // true if the record existed before its first change
-	bytes     int
+	bytes     int          // see FlushSize
 }
 
+// table has the records of one table.
 type table struct {
 	values map[Key]string
-	perNS  map[string]uint32
-	sum    uint64 // of the hashes of its records
-	bytes  int    // of its values
+	perNS  map[string]uint32 // the number of records, by namespace
+	sum    uint64            // of the hashes of its records
+	bytes  int               // of its values
 }
 
 // New returns an empty store.
 func New(shared *core.State) *Store {
-	return &Store{Reader: Reader{core: shared, tables: map[uint8]*table{}}, unflushed: map[Key]bool{}}
+	return &Store{
+		Reader:    Reader{core: shared, tables: map[uint8]*table{}},
+		unflushed: map[Key]bool{},
+	}
 }
 
-// Get returns the value of a key.
+// Get returns the value of a key, or "" if there is no such record.
 func (r *Reader) Get(k Key) string {
 	if t := r.tables[k.Table]; t != nil {
 		return t.values[k]
@@ -99,27 +107,43 @@ func (r *Reader) List(number uint8) (list []Record) {
 	if t := r.tables[number]; t != nil {
 		list = make([]Record, 0, len(t.values))
 		for k, v := range t.values {
-			list = append(list, Record{k, v})
+			list = append(list, Record{Key: k, Value: v})
 		}
 	}
 	return list
 }
 
-// Fits reports whether putting some records, whose keys must differ, lets no table grow beyond a
-// limit, or beyond another for one namespace. Deletions make up for additions.
-func (s *Store) Fits(records []Record, limit, limitPerNS uint32) bool {
-	all, perNS := map[uint8]int{}, map[Key]int{}
-	for _, r := range records {
-		growth := min(1, len(r.Value)) - min(1, len(s.Get(r.Key)))
-		all[r.Table] += growth
-		perNS[Key{Table: r.Table, NS: r.NS}] += growth
+// ListIfChanged returns the version of a table. It also returns the records, unless the version equals known.
+func (r *Reader) ListIfChanged(number uint8, known uint64) (version uint64, records []Record) {
+	version = r.Version(number)
+	if version != known {
+		records = r.List(number)
 	}
-	for k, growth := range perNS { // in any order, since the result is the same
-		var has, nsHas int
+	return version, records
+}
+
+// Fits reports whether putting some records lets no table grow beyond limit, and no namespace of a
+// table beyond limitPerNS. The keys must differ. Deletions make up for additions.
+func (s *Store) Fits(records []Record, limit, limitPerNS uint32) bool {
+	byTable := map[uint8]int{}
+	byNS := map[Key]int{}
+	for _, r := range records {
+		growth := min(1, len(r.Value)) - min(1, len(s.Get(r.Key))) // 1 for an addition, -1 for a deletion
+		byTable[r.Table] += growth
+		byNS[Key{Table: r.Table, NS: r.NS}] += growth
+	}
+
+	for k, nsGrowth := range byNS { // in any order, since the result is the same
+		var count, nsCount int
 		if t := s.tables[k.Table]; t != nil {
-			has, nsHas = len(t.values), int(t.perNS[k.NS])
+			count = len(t.values)
+			nsCount = int(t.perNS[k.NS])
 		}
-		if all[k.Table] > 0 && has+all[k.Table] > int(limit) || growth > 0 && nsHas+growth > int(limitPerNS) {
+
+		if growth := byTable[k.Table]; growth > 0 && count+growth > int(limit) {
+			return false
+		}
+		if nsGrowth > 0 && nsCount+nsGrowth > int(limitPerNS) {
 			return false
 		}
 	}
@@ -135,36 +159,43 @@ func (s *Store) Put(r Record) {
 	s.core.Sum += s.set(r)
 }
 
-// set returns the change of the digest.
+// set stores or deletes a record in memory, and returns the change of the digest.
 func (s *Store) set(r Record) uint64 {
 	t := s.tables[r.Table]
 	if t == nil {
 		t = &table{values: map[Key]string{}, perNS: map[string]uint32{}}
 		s.tables[r.Table] = t
 	}
-	growth := len(r.Value) - len(t.values[r.Key])
+
+	old := t.values[r.Key]
+	growth := len(r.Value) - len(old)
 	t.bytes += growth
 	s.values += growth
 
 	before := t.sum
-	if old := t.values[r.Key]; old != "" {
+	if old != "" {
 		delete(t.values, r.Key)
-		if t.perNS[r.NS]--; t.perNS[r.NS] == 0 {
+		t.perNS[r.NS]--
+		if t.perNS[r.NS] == 0 {
 			delete(t.perNS, r.NS)
 		}
-		t.sum, s.count = t.sum-Record{r.Key, old}.digest(), s.count-1
+		t.sum -= Record{Key: r.Key, Value: old}.digest()
+		s.count--
 	}
+
 	if r.Value != "" {
+		t.values[r.Key] = r.Value
 		t.perNS[r.NS]++
-		t.values[r.Key], t.sum, s.count = r.Value, t.sum+r.digest(), s.count+1
+		t.sum += r.digest()
+		s.count++
 	}
 	return t.sum - before
 }
 
-// DropRestedHolds does nothing: the leader deletes old records.
+// EndEntry does nothing: the leader deletes old records.
 func (*Store) EndEntry(uint64) {}
 
-// Overdue returns false.
+// Overdue returns false, because EndEntry has no work.
 func (*Store) Overdue(uint64) bool { return false }
 
 // Restored does nothing: the records of a backup agree with its leases.
@@ -179,8 +210,10 @@ func (s *Store) Flush(w *record.Writer) {
 			w.Put(record.KindMeta, k.encode(), nil)
 		}
 	}
+
 	if s.bytes > 0 {
-		s.unflushed, s.bytes = map[Key]bool{}, 0
+		s.unflushed = map[Key]bool{}
+		s.bytes = 0
 	}
 }
 
@@ -207,11 +240,20 @@ func (s *Store) Load(kind record.Kind, key []byte, r record.Reader) (bool, error
 	if kind != record.KindMeta || !strings.HasPrefix(string(key), prefix) {
 		return false, nil
 	}
+
 	k := record.NewReader(key[len(prefix):])
-	loaded := Record{Key{Table: k.Byte(), NS: k.Text(), Name: string(k.Rest())}, string(r.Rest())}
+	loaded := Record{
+		Key: Key{
+			Table: k.Byte(),
+			NS:    k.Text(),
+			Name:  string(k.Rest()),
+		},
+		Value: string(r.Rest()),
+	}
 	if k.Failed() || loaded.Value == "" || s.Get(loaded.Key) != "" {
 		return true, record.ErrInconsistent
 	}
+
 	s.set(loaded)
 	return true, nil
 }
@@ -228,16 +270,8 @@ func (s *Store) Loaded() error {
 func (s *Store) Digest() (sum uint64) {
 	for _, t := range s.tables {
 		for k, v := range t.values {
-			sum += Record{k, v}.digest()
+			sum += Record{Key: k, Value: v}.digest()
 		}
 	}
 	return sum
-}
-
-// ListIfChanged returns a hash of the records of a table, and unless that is known, the records.
-func (r *Reader) ListIfChanged(table uint8, known uint64) (version uint64, records []Record) {
-	if version = r.Version(table); version != known {
-		records = r.List(table)
-	}
-	return version, records
 }
