@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"iter"
-	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
@@ -14,13 +13,13 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// The limits are part of the rules.
+// The limits of bans. They are part of the rules.
 const (
 	MaxBans          = 1_000_000
 	MaxNamespaceBans = 100_000
 	MaxOwnerBans     = 1000           // bans from rooms
 	KeepKickMS       = 62 * 60 * 1000 // how long a ticket may be valid after a kick, with the leeway for clocks
-	forgetBansAtOnce = 100
+	forgetBansAtOnce = 100            // in one entry
 )
 
 // banPrefix begins the keys of the persisted records, which are of record.KindMeta.
@@ -34,8 +33,13 @@ func (k BanKey) compare(o BanKey) int {
 }
 
 func (k BanKey) append(dst []byte) []byte {
-	return record.AppendString(record.AppendString(record.AppendString(dst, k.NS), k.Owner), k.Room)
+	dst = record.AppendString(dst, k.NS)
+	dst = record.AppendString(dst, k.Owner)
+	return record.AppendString(dst, k.Room)
 }
+
+// recordKey returns the key of the ban's persisted record.
+func (k BanKey) recordKey() []byte { return k.append([]byte(banPrefix)) }
 
 // Ban refuses the tickets that were issued up to IssuedBefore, and all tickets before Until. Both
 // are Unix milliseconds.
@@ -47,12 +51,24 @@ type Ban struct {
 
 // Append appends the encoding of a ban.
 func (b *Ban) Append(dst []byte) []byte {
-	return record.AppendString(binary.AppendVarint(binary.AppendVarint(b.append(dst), b.IssuedBefore), b.Until), b.Reason)
+	dst = b.BanKey.append(dst)
+	dst = binary.AppendVarint(dst, b.IssuedBefore)
+	dst = binary.AppendVarint(dst, b.Until)
+	return record.AppendString(dst, b.Reason)
 }
 
-// ReadBan reads what Append has appended.
+// ReadBan reads what Ban.Append has appended.
 func ReadBan(r *record.Reader) Ban {
-	return Ban{BanKey{r.Text(), r.Text(), r.Text()}, r.Varint(), r.Varint(), r.Text()}
+	return Ban{
+		BanKey: BanKey{
+			NS:    r.Text(),
+			Owner: r.Text(),
+			Room:  r.Text(),
+		},
+		IssuedBefore: r.Varint(),
+		Until:        r.Varint(),
+		Reason:       r.Text(),
+	}
 }
 
 // keptBan is a stored ban. It never changes.
@@ -62,7 +78,8 @@ type keptBan struct {
 }
 
 func (k *keptBan) record() []byte {
-	return binary.AppendUvarint(k.Append([]byte{record.Version}), k.forgetAt)
+	dst := k.Append([]byte{record.Version})
+	return binary.AppendUvarint(dst, k.forgetAt)
 }
 
 func (k *keptBan) digest() uint64 { return digest.MixString(0, string(k.record())) }
@@ -73,16 +90,24 @@ type banTable struct {
 	byKey, byAge ordered.Set[*keptBan]
 	counts       map[BanKey]int  // by namespace, and by owner
 	sum          uint64          // of the hashes of all bans
-	stored       uint64          // during a load: how many there must be
+	stored       uint64          // during a load: how many bans there must be
 	unflushed    map[BanKey]bool // true if the record existed before its first change
 }
 
-// newBanTable returns an empty store.
+// newBanTable returns an empty table.
 func newBanTable(shared *core.State) *banTable {
+	const degree = 32
+	byKey := func(a, b *keptBan) bool { return a.compare(b.BanKey) < 0 }
+	byAge := func(a, b *keptBan) bool {
+		return cmp.Or(cmp.Compare(a.forgetAt, b.forgetAt), a.compare(b.BanKey)) < 0
+	}
+
 	return &banTable{
-		core: shared, counts: map[BanKey]int{}, unflushed: map[BanKey]bool{},
-		byKey: ordered.New(32, func(a, b *keptBan) bool { return a.compare(b.BanKey) < 0 }),
-		byAge: ordered.New(32, func(a, b *keptBan) bool { return cmp.Or(cmp.Compare(a.forgetAt, b.forgetAt), a.compare(b.BanKey)) < 0 }),
+		core:      shared,
+		byKey:     ordered.New(degree, byKey),
+		byAge:     ordered.New(degree, byAge),
+		counts:    map[BanKey]int{},
+		unflushed: map[BanKey]bool{},
 	}
 }
 
@@ -96,13 +121,14 @@ func (r *Reader) Ban(k BanKey) (Ban, bool) {
 	return Ban{BanKey: k}, false
 }
 
-// BansOf returns the bans of an owner, by room.
+// BansOf returns the bans of an owner, sorted by room.
 func (r *Reader) BansOf(ns, owner string) []Ban {
 	k := BanKey{NS: ns, Owner: owner}
 	n := r.bans.counts[k]
 	if n == 0 {
 		return nil
 	}
+
 	list := make([]Ban, 0, n)
 	r.bans.byKey.AscendGreaterOrEqual(&keptBan{Ban: Ban{BanKey: k}}, func(b *keptBan) bool {
 		list = append(list, b.Ban)
@@ -111,28 +137,36 @@ func (r *Reader) BansOf(ns, owner string) []Ban {
 	return list
 }
 
+// BansFrom returns all bans in the order of their keys, beginning at k. The store must not change meanwhile.
+func (r *Reader) BansFrom(k BanKey) iter.Seq[Ban] {
+	return func(yield func(Ban) bool) {
+		r.bans.byKey.AscendGreaterOrEqual(&keptBan{Ban: Ban{BanKey: k}}, func(b *keptBan) bool { return yield(b.Ban) })
+	}
+}
+
+// BansVersion returns a hash of all bans, which is 0 without any.
+func (r *Reader) BansVersion() uint64 { return r.bans.sum }
+
 // PutBan adds or replaces a ban. It returns false at a limit.
 func (s *Store) PutBan(b Ban) bool {
-	if _, found := s.bans.find(b.BanKey); !found &&
-		(s.bans.byKey.Len() >= MaxBans || s.bans.counts[BanKey{NS: b.NS}] >= MaxNamespaceBans || b.Room != "" && s.bans.counts[BanKey{NS: b.NS, Owner: b.Owner}] >= MaxOwnerBans) {
+	if _, found := s.bans.find(b.BanKey); !found && s.bans.isFull(b.BanKey) {
 		return false
 	}
-	s.bans.change(b.BanKey, &keptBan{b, core.AddMS(s.core.ClusterMS, uint64(max(KeepKickMS, b.Until-s.core.Wall)))})
+
+	keepMS := uint64(max(KeepKickMS, b.Until-s.core.Wall))
+	s.bans.change(b.BanKey, &keptBan{Ban: b, forgetAt: core.AddMS(s.core.ClusterMS, keepMS)})
 	return true
 }
 
-// mergeBans adds the bans of the cluster to a store that was loaded from a backup. They take precedence,
-// also at a limit.
-func (s *Store) mergeBans(cluster []Ban) {
-	backup := slices.Collect(s.BansFrom(BanKey{}))
-	for _, b := range backup {
-		s.bans.change(b.BanKey, nil)
+// BanRecords returns the topic that persists the bans. Its fields have their own place in the meta record.
+func (s *Store) BanRecords() core.Topic { return s.bans }
+
+// isFull reports whether a limit refuses a new ban with that key.
+func (s *banTable) isFull(k BanKey) bool {
+	if s.byKey.Len() >= MaxBans || s.counts[BanKey{NS: k.NS}] >= MaxNamespaceBans {
+		return true
 	}
-	for _, b := range slices.Concat(cluster, backup) {
-		if _, found := s.bans.find(b.BanKey); !found {
-			s.PutBan(b)
-		}
-	}
+	return k.Room != "" && s.counts[BanKey{NS: k.NS, Owner: k.Owner}] >= MaxOwnerBans
 }
 
 // change replaces the ban with a key, or deletes it if to is nil.
@@ -141,6 +175,7 @@ func (s *banTable) change(k BanKey, to *keptBan) {
 	if _, noted := s.unflushed[k]; !noted {
 		s.unflushed[k] = existed
 	}
+
 	s.core.Sum -= s.sum
 	if existed {
 		s.byKey.Delete(old)
@@ -161,15 +196,17 @@ func (s *banTable) add(b *keptBan) {
 	s.count(b.BanKey, 1)
 }
 
+// count adds delta to the counts of a key's namespace and owner.
 func (s *banTable) count(k BanKey, delta int) {
 	for _, of := range [...]BanKey{{NS: k.NS}, {NS: k.NS, Owner: k.Owner}} {
-		if s.counts[of] += delta; s.counts[of] == 0 {
+		s.counts[of] += delta
+		if s.counts[of] == 0 {
 			delete(s.counts, of)
 		}
 	}
 }
 
-// DropRestedHolds forgets bans that no longer refuse any ticket.
+// EndEntry forgets bans that no longer refuse any ticket.
 func (s *banTable) EndEntry(uint64) {
 	for i := 0; i < forgetBansAtOnce && s.Overdue(s.core.ClusterMS); i++ {
 		oldest, _ := s.byAge.Min()
@@ -183,16 +220,16 @@ func (s *banTable) Overdue(now uint64) bool {
 	return some && oldest.forgetAt <= now
 }
 
-// Restored does nothing; see Merge.
+// Restored does nothing; see Store.Merge.
 func (*banTable) Restored() {}
 
 // Flush writes the bans that changed.
 func (s *banTable) Flush(w *record.Writer) {
 	for k, stored := range s.unflushed {
 		if b, found := s.find(k); found {
-			w.Put(record.KindMeta, k.append([]byte(banPrefix)), b.record())
+			w.Put(record.KindMeta, k.recordKey(), b.record())
 		} else if stored {
-			w.Put(record.KindMeta, k.append([]byte(banPrefix)), nil)
+			w.Put(record.KindMeta, k.recordKey(), nil)
 		}
 	}
 	clear(s.unflushed)
@@ -221,10 +258,12 @@ func (s *banTable) Load(kind record.Kind, key []byte, r record.Reader) (bool, er
 	if kind != record.KindMeta || !bytes.HasPrefix(key, []byte(banPrefix)) {
 		return false, nil
 	}
-	b := &keptBan{ReadBan(&r), r.Uvarint()}
-	if r.Err() != nil || !bytes.Equal(key, b.append([]byte(banPrefix))) || s.byKey.Has(b) {
+
+	b := &keptBan{Ban: ReadBan(&r), forgetAt: r.Uvarint()}
+	if r.Err() != nil || !bytes.Equal(key, b.recordKey()) || s.byKey.Has(b) {
 		return true, record.ErrInconsistent
 	}
+
 	s.add(b)
 	return true, nil
 }
@@ -239,16 +278,3 @@ func (s *banTable) Loaded() error {
 
 // Digest returns the sum of the hashes of all bans, in constant time.
 func (s *banTable) Digest() uint64 { return s.sum }
-
-// BansFrom returns all bans in the order of their keys, beginning at k. The store must not change meanwhile.
-func (r *Reader) BansFrom(k BanKey) iter.Seq[Ban] {
-	return func(yield func(Ban) bool) {
-		r.bans.byKey.AscendGreaterOrEqual(&keptBan{Ban: Ban{BanKey: k}}, func(b *keptBan) bool { return yield(b.Ban) })
-	}
-}
-
-// BansVersion returns a hash of all bans, which is 0 without any.
-func (r *Reader) BansVersion() uint64 { return r.bans.sum }
-
-// BanRecords returns the topic that persists the bans. Its fields have their own place in the meta record.
-func (s *Store) BanRecords() core.Topic { return s.bans }

@@ -15,21 +15,35 @@ const (
 
 // Append appends a token without the fields of AppendOptional.
 func (t *Token) Append(dst []byte) []byte {
-	dst = record.AppendString(record.AppendString(record.AppendString(dst, t.ID), t.Name), t.Role)
-	dst = record.AppendStrings(record.AppendStrings(append(dst, t.Hash[:]...), t.Namespaces), t.IDs)
-	dst = binary.AppendVarint(binary.AppendVarint(dst, t.CreatedAt), t.ExpiresAt)
-	return binary.AppendVarint(record.AppendString(dst, t.CreatedBy), t.RevokedAt)
+	dst = record.AppendString(dst, t.ID)
+	dst = record.AppendString(dst, t.Name)
+	dst = record.AppendString(dst, t.Role)
+	dst = append(dst, t.Hash[:]...)
+	dst = record.AppendStrings(dst, t.Namespaces)
+	dst = record.AppendStrings(dst, t.IDs)
+	dst = binary.AppendVarint(dst, t.CreatedAt)
+	dst = binary.AppendVarint(dst, t.ExpiresAt)
+	dst = record.AppendString(dst, t.CreatedBy)
+	return binary.AppendVarint(dst, t.RevokedAt)
 }
 
 // ReadToken reads what Token.Append has appended.
 func ReadToken(r *record.Reader) Token {
 	return Token{
-		ID: r.Text(), Name: r.Text(), Role: r.Text(), Hash: ReadHash(r), Namespaces: r.Texts(), IDs: r.Texts(),
-		CreatedAt: r.Varint(), ExpiresAt: r.Varint(), CreatedBy: r.Text(), RevokedAt: r.Varint(),
+		ID:         r.Text(),
+		Name:       r.Text(),
+		Role:       r.Text(),
+		Hash:       ReadHash(r),
+		Namespaces: r.Texts(),
+		IDs:        r.Texts(),
+		CreatedAt:  r.Varint(),
+		ExpiresAt:  r.Varint(),
+		CreatedBy:  r.Text(),
+		RevokedAt:  r.Varint(),
 	}
 }
 
-// AppendOptional appends Services and SendTo, but no empty list at the end.
+// AppendOptional appends Services and SendTo. It omits empty lists at the end.
 func (t *Token) AppendOptional(dst []byte) []byte {
 	if len(t.Services)+len(t.SendTo) > 0 {
 		dst = record.AppendStrings(dst, t.Services)
@@ -68,8 +82,10 @@ func ReadHash(r *record.Reader) (hash [32]byte) {
 }
 
 func (t *keptToken) record() []byte {
-	dst := append(make([]byte, 0, tokenRecordSize), record.Version)
-	dst = binary.AppendUvarint(t.Append(dst), t.forgetAt)
+	dst := make([]byte, 0, tokenRecordSize)
+	dst = append(dst, record.Version)
+	dst = t.Append(dst)
+	dst = binary.AppendUvarint(dst, t.forgetAt)
 	return t.AppendOptional(dst)
 }
 
@@ -80,19 +96,28 @@ func (k *TicketKey) Append(dst []byte) []byte {
 	for _, text := range [...]string{k.ID, k.NS, k.Name, k.Algorithm, k.Public, k.CreatedBy} {
 		dst = record.AppendString(dst, text)
 	}
-	return binary.AppendVarint(binary.AppendVarint(dst, k.CreatedAt), k.RevokedAt)
+	dst = binary.AppendVarint(dst, k.CreatedAt)
+	return binary.AppendVarint(dst, k.RevokedAt)
 }
 
 // ReadTicketKey reads what TicketKey.Append has appended.
 func ReadTicketKey(r *record.Reader) TicketKey {
 	return TicketKey{
-		ID: r.Text(), NS: r.Text(), Name: r.Text(), Algorithm: r.Text(), Public: r.Text(), CreatedBy: r.Text(),
-		CreatedAt: r.Varint(), RevokedAt: r.Varint(),
+		ID:        r.Text(),
+		NS:        r.Text(),
+		Name:      r.Text(),
+		Algorithm: r.Text(),
+		Public:    r.Text(),
+		CreatedBy: r.Text(),
+		CreatedAt: r.Varint(),
+		RevokedAt: r.Varint(),
 	}
 }
 
 func ticketKeysRecord(keys []TicketKey) []byte {
-	dst := binary.AppendUvarint(append(make([]byte, 0, len(keys)*ticketKeySize), record.Version), uint64(len(keys)))
+	dst := make([]byte, 0, len(keys)*ticketKeySize)
+	dst = append(dst, record.Version)
+	dst = binary.AppendUvarint(dst, uint64(len(keys)))
 	for i := range keys {
 		dst = keys[i].Append(dst)
 	}

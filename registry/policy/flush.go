@@ -48,6 +48,7 @@ func (s *Store) Flush(w *record.Writer) {
 			w.Put(record.KindMeta, []byte(tokenPrefix+id), nil)
 		}
 	}
+
 	for ns, stored := range s.unflushed.ticketKeys {
 		if keys := s.ticketKeys[ns]; len(keys) > 0 {
 			w.Put(record.KindMeta, []byte(ticketKeysPrefix+ns), ticketKeysRecord(keys))
@@ -55,27 +56,35 @@ func (s *Store) Flush(w *record.Writer) {
 			w.Put(record.KindMeta, []byte(ticketKeysPrefix+ns), nil)
 		}
 	}
+
 	s.unflushed = newChanges()
 }
 
 // FlushSize returns about how many bytes Flush would write.
 func (s *Store) FlushSize() int { return s.unflushed.bytes }
 
-// AppendMeta appends all but the tokens and ticket keys, of which it appends the numbers.
+// AppendMeta appends the fields that have no record of their own, and how many records of tokens and
+// ticket keys there are.
 func (s *Store) AppendMeta(dst []byte) []byte {
 	if s.core.Rules < core.TokenRules {
 		return dst
 	}
-	dst = binary.AppendUvarint(s.limits.Quotas.Append(dst), uint64(len(s.tokens)))
-	dst = binary.AppendUvarint(binary.AppendVarint(dst, s.trustedFrom), uint64(len(s.revokedFirst)))
+
+	dst = s.limits.Quotas.Append(dst)
+	dst = binary.AppendUvarint(dst, uint64(len(s.tokens)))
+	dst = binary.AppendVarint(dst, s.trustedFrom)
+	dst = binary.AppendUvarint(dst, uint64(len(s.revokedFirst)))
 	for _, f := range s.revokedFirst {
-		dst = binary.AppendVarint(append(dst, f.hash[:]...), f.at)
+		dst = append(dst, f.hash[:]...)
+		dst = binary.AppendVarint(dst, f.at)
 	}
+
 	if s.core.Rules >= core.NamespaceRules {
 		dst = binary.AppendUvarint(dst, uint64(s.limits.MaxNamespaces))
 	}
 	if s.core.Rules >= core.TicketRules {
-		dst = binary.AppendVarint(binary.AppendUvarint(dst, uint64(len(s.ticketKeys))), s.keysTrustedFrom)
+		dst = binary.AppendUvarint(dst, uint64(len(s.ticketKeys)))
+		dst = binary.AppendVarint(dst, s.keysTrustedFrom)
 	}
 	if s.core.Rules >= core.RemovalRules {
 		dst = record.AppendStrings(dst, s.removedServers)

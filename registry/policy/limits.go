@@ -9,9 +9,9 @@ type Limits struct {
 	OwnerMail     uint64 // see registry.LimitOwnerMail
 }
 
-// Quotas limits what each namespace may have; 0 is no limit. A quota refuses only new ids
-// and new messages, with OverQuota. It never refuses a renewal, a takeover, a repeated
-// request or a Requeue, and a lower one ends nothing.
+// Quotas limits the leases and the mail of each namespace; 0 is no limit. A quota refuses only new
+// ids and new messages, with core.OverQuota. It never refuses a renewal, a takeover, a repeated
+// request or a requeue. Lowering a quota ends nothing.
 type Quotas struct {
 	Leases uint32 // live leases and blocked slots of locks
 	// MailBytes limits pending messages and dead letters. Each counts with its body and
@@ -32,5 +32,6 @@ func (r *Reader) Quotas() Quotas { return r.limits.Quotas }
 // MaxNamespaces returns how many ad hoc namespaces may have leases or mail; 0 is no limit.
 func (r *Reader) MaxNamespaces() uint32 { return r.limits.MaxNamespaces }
 
-// OwnerMailLimit returns how many bytes of mail each owner may send with tickets. It has no effect below SenderRules.
+// OwnerMailLimit returns how many bytes of mail each owner may send with tickets. It has no effect
+// below core.SenderRules.
 func (r *Reader) OwnerMailLimit() uint64 { return cmp.Or(r.limits.OwnerMail, DefaultOwnerMail) }

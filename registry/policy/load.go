@@ -16,15 +16,20 @@ func (s *Store) LoadMeta(r *record.Reader) {
 	if s.core.Rules < core.TokenRules {
 		return
 	}
-	s.limits.Quotas, s.expected.tokens, s.trustedFrom = ReadQuotas(r), r.Uvarint(), r.Varint()
+
+	s.limits.Quotas = ReadQuotas(r)
+	s.expected.tokens = r.Uvarint()
+	s.trustedFrom = r.Varint()
 	for range r.Count(len(Token{}.Hash)) {
-		s.revokedFirst = append(s.revokedFirst, revokedFirst{ReadHash(r), r.Varint()})
+		s.revokedFirst = append(s.revokedFirst, revokedFirst{hash: ReadHash(r), at: r.Varint()})
 	}
+
 	if s.core.Rules >= core.NamespaceRules {
 		s.limits.MaxNamespaces = r.Uvarint32()
 	}
 	if s.core.Rules >= core.TicketRules {
-		s.expected.keyRecords, s.keysTrustedFrom = r.Uvarint(), r.Varint()
+		s.expected.keyRecords = r.Uvarint()
+		s.keysTrustedFrom = r.Varint()
 	}
 	if s.core.Rules >= core.RemovalRules {
 		s.removedServers = r.Texts()
@@ -57,6 +62,7 @@ func (s *Store) loadToken(id string, r *record.Reader) error {
 	if t.ID != id || s.tokens[id] != nil {
 		return record.ErrInconsistent
 	}
+
 	s.tokens[id] = t
 	s.countBindings(t, 1)
 	return nil
@@ -73,6 +79,7 @@ func (s *Store) loadTicketKeys(ns string, r *record.Reader) error {
 	if len(keys) == 0 || keys[0].NS != ns || s.ticketKeys[ns] != nil {
 		return record.ErrInconsistent
 	}
+
 	s.ticketKeys[ns] = keys
 	s.bind(ns, countActive(keys))
 	return nil

@@ -15,7 +15,9 @@ func (s *Store) RecordRemoval(server string) core.Code {
 	if slices.Contains(removed, server) {
 		return core.Duplicate
 	}
-	s.removedServers = append(slices.Clone(removed[max(0, len(removed)+1-MaxRemovedServers):]), server)
+
+	excess := max(0, len(removed)+1-MaxRemovedServers)
+	s.removedServers = append(slices.Clone(removed[excess:]), server)
 	return core.OK
 }
 

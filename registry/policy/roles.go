@@ -5,7 +5,7 @@ package policy
 const BackupRole = "reader+backup"
 
 // The stored roles of ping keys, without and with the right to store output. Ping keys are kept like
-// tokens, so that a restore revives no revoked one. Nobody may propose them below JobRules.
+// tokens, so that a restore revives no revoked one. Nobody may propose them below core.JobRules.
 const (
 	PingRole       = "ping"
 	PingOutputRole = "ping+output"

@@ -21,7 +21,7 @@ type Store struct {
 	expected  counts // during a load
 }
 
-// content is what a Store and its Snapshot have besides the limits.
+// content is the state that a Store and its Snapshot have in common, besides the limits and the bans.
 type content struct {
 	tokens       map[string]*keptToken
 	revokedFirst []revokedFirst // in the order in which they were last revoked
@@ -48,7 +48,7 @@ func New(shared *core.State) *Store {
 	}
 }
 
-// DropRestedHolds forgets tokens that ended long ago.
+// EndEntry forgets tokens that ended long ago.
 func (s *Store) EndEntry(before uint64) { s.ageTokens(before) }
 
 // Overdue returns false: an ended token can wait for the next entry.
@@ -60,8 +60,10 @@ func (r *Reader) IsBound(ns string) bool { return r.bindings[ns] != 0 }
 // BoundNamespaces returns the number of namespaces for which IsBound is true.
 func (r *Reader) BoundNamespaces() int { return len(r.bindings) }
 
+// bind adds delta to the number of tokens and ticket keys that are bound to a namespace.
 func (s *Store) bind(ns string, delta int) {
-	if s.bindings[ns] += delta; s.bindings[ns] == 0 {
+	s.bindings[ns] += delta
+	if s.bindings[ns] == 0 {
 		delete(s.bindings, ns)
 	}
 }

@@ -33,13 +33,17 @@ type TicketKey struct {
 
 // AddTicketKey adds a key, with the time of the entry as CreatedAt.
 func (s *Store) AddTicketKey(k TicketKey) core.Code {
-	k.CreatedAt, k.RevokedAt = s.core.Wall, 0
-	switch old, known := s.TicketKey(k.NS, k.ID); {
+	old, known := s.TicketKey(k.NS, k.ID)
+	switch {
 	case known && old.RevokedAt != 0:
 		return core.Ended
 	case known:
 		return core.Duplicate
-	case !s.addTicketKey(k):
+	}
+
+	k.CreatedAt = s.core.Wall
+	k.RevokedAt = 0
+	if !s.addTicketKey(k) {
 		return core.TooManyTokens
 	}
 	return core.OK
@@ -54,6 +58,7 @@ func (s *Store) RevokeTicketKey(ns, id string) core.Code {
 	case k.RevokedAt != 0:
 		return core.Duplicate
 	}
+
 	k.RevokedAt = max(1, s.core.Wall)
 	s.putTicketKey(k)
 	return core.OK
@@ -110,9 +115,12 @@ func (s *Store) addTicketKey(k TicketKey) bool {
 		return false
 	case len(keys) >= maxNamespaceTicketKeys:
 		s.forgetRevokedKey(keys)
-	case s.countTicketKeys() >= MaxTicketKeys && !s.forgetRevokedKey(s.AllTicketKeys()):
-		return false
+	case s.countTicketKeys() >= MaxTicketKeys:
+		if !s.forgetRevokedKey(s.AllTicketKeys()) {
+			return false
+		}
 	}
+
 	s.putTicketKey(k)
 	return true
 }
@@ -123,12 +131,14 @@ func (s *Store) forgetRevokedKey(candidates []TicketKey) bool {
 	if i < 0 {
 		return false
 	}
+
 	k := candidates[i]
 	s.keysTrustedFrom = max(s.keysTrustedFrom, k.CreatedAt+1)
 	s.setTicketKeys(k.NS, s.otherTicketKeys(k))
 	return true
 }
 
+// putTicketKey adds or replaces a key, and puts it last in its namespace.
 func (s *Store) putTicketKey(k TicketKey) { s.setTicketKeys(k.NS, append(s.otherTicketKeys(k), k)) }
 
 // otherTicketKeys returns a new slice with the other keys of k's namespace.
@@ -136,12 +146,14 @@ func (s *Store) otherTicketKeys(k TicketKey) []TicketKey {
 	return slices.DeleteFunc(slices.Clone(s.ticketKeys[k.NS]), func(o TicketKey) bool { return o.ID == k.ID })
 }
 
-// setTicketKeys replaces the keys of a namespace, in the digest and the persisted state too.
+// setTicketKeys replaces the keys of a namespace. It updates the digest, and marks them for the next Flush.
 func (s *Store) setTicketKeys(ns string, keys []TicketKey) {
 	old := s.ticketKeys[ns]
 	s.unflushed.ticketKeysChanged(ns, len(old) > 0, len(keys))
 	s.core.Sum += digestTicketKeys(keys) - digestTicketKeys(old)
-	if s.ticketKeys[ns] = keys; len(keys) == 0 {
+
+	s.ticketKeys[ns] = keys
+	if len(keys) == 0 {
 		delete(s.ticketKeys, ns)
 	}
 	s.bind(ns, countActive(keys)-countActive(old))

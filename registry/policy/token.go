@@ -53,9 +53,10 @@ type keptToken struct {
 	forgetAt uint64 // cluster time; 0 while the token is valid
 }
 
+// revokedFirst is the revocation of a first token; see RevokeFirstTokens.
 type revokedFirst struct {
 	hash [32]byte
-	at   int64
+	at   int64 // Unix milliseconds
 }
 
 // CreateToken adds a token, with the time of the entry as CreatedAt and without RevokedAt.
@@ -66,10 +67,13 @@ func (s *Store) CreateToken(t Token) core.Code {
 		return core.Duplicate
 	case old != nil:
 		return core.Taken
-	case len(s.tokens) >= MaxTokens && !s.forgetOneEndedToken():
+	}
+	if len(s.tokens) >= MaxTokens && !s.forgetOneEndedToken() {
 		return core.TooManyTokens
 	}
-	t.CreatedAt, t.RevokedAt = s.core.Wall, 0
+
+	t.CreatedAt = s.core.Wall
+	t.RevokedAt = 0
 	s.putToken(t, 0)
 	return core.OK
 }
@@ -83,6 +87,7 @@ func (s *Store) RevokeToken(id string) core.Code {
 	case t.RevokedAt != 0:
 		return core.Duplicate
 	}
+
 	t.RevokedAt = max(1, s.core.Wall)
 	s.putToken(t, core.AddMS(s.core.ClusterMS, endedTokenMS))
 	return core.OK
@@ -109,6 +114,22 @@ func byCreation(a, b *keptToken) int {
 	return cmp.Or(cmp.Compare(a.CreatedAt, b.CreatedAt), cmp.Compare(a.ID, b.ID))
 }
 
+// TokenExpiry says when a token expires, in Unix milliseconds.
+type TokenExpiry struct {
+	ID string
+	At int64
+}
+
+// TokenExpiries returns the tokens that have an expiry and are not revoked, in no particular order.
+func (r *Reader) TokenExpiries() (list []TokenExpiry) {
+	for _, t := range r.tokens {
+		if t.ExpiresAt != 0 && t.RevokedAt == 0 {
+			list = append(list, TokenExpiry{ID: t.ID, At: t.ExpiresAt})
+		}
+	}
+	return list
+}
+
 // FirstTokenRevokedAt returns when the first token with a hash was revoked, or 0.
 func (r *Reader) FirstTokenRevokedAt(hash [32]byte) int64 {
 	for _, f := range r.revokedFirst {
@@ -119,17 +140,26 @@ func (r *Reader) FirstTokenRevokedAt(hash [32]byte) int64 {
 	return 0
 }
 
+// FirstTokenRevoked reports whether the first token with a hash was revoked.
+func (r *Reader) FirstTokenRevoked(hash [32]byte) bool {
+	return r.FirstTokenRevokedAt(hash) != 0
+}
+
 // RevokeFirstTokens revokes the first tokens with these hashes. A first token is derived from a secret
 // and is not stored.
 func (s *Store) RevokeFirstTokens(hashes [][32]byte) core.Code {
-	if !slices.ContainsFunc(hashes, func(h [32]byte) bool { return s.FirstTokenRevokedAt(h) == 0 }) {
+	isValid := func(hash [32]byte) bool { return !s.FirstTokenRevoked(hash) }
+	if !slices.ContainsFunc(hashes, isValid) {
 		return core.Duplicate
 	}
 	if !s.hasAdminToken() {
 		return core.NoOtherAdmin
 	}
+
+	now := max(1, s.core.Wall)
 	for _, hash := range hashes {
-		s.keepRevokedFirst(revokedFirst{hash, cmp.Or(s.FirstTokenRevokedAt(hash), max(1, s.core.Wall))})
+		at := cmp.Or(s.FirstTokenRevokedAt(hash), now)
+		s.keepRevokedFirst(revokedFirst{hash: hash, at: at})
 	}
 	return core.OK
 }
@@ -137,9 +167,10 @@ func (s *Store) RevokeFirstTokens(hashes [][32]byte) core.Code {
 // keepRevokedFirst puts a first token at the end of the revoked ones. A revocation names all
 // secrets that are in use, so only the tokens of retired secrets drop out at the front.
 func (s *Store) keepRevokedFirst(f revokedFirst) {
-	list := append(slices.DeleteFunc(s.revokedFirst, func(o revokedFirst) bool { return o.hash == f.hash }), f)
+	list := slices.DeleteFunc(s.revokedFirst, func(o revokedFirst) bool { return o.hash == f.hash })
+	list = append(list, f)
 	s.revokedFirst = list[max(0, len(list)-maxRevokedFirst):]
-	s.unflushed.bytes += record.Overhead // so that the record of the state is flushed soon
+	s.unflushed.bytes += record.Overhead // so that the meta record is flushed soon
 }
 
 // hasAdminToken reports whether a stored token can create others.
@@ -152,13 +183,15 @@ func (s *Store) hasAdminToken() bool {
 	return false
 }
 
-// putToken adds or replaces a token, in the digest and the persisted state, too.
+// putToken adds or replaces a token. It updates the digest, and marks the token for the next Flush.
 func (s *Store) putToken(t Token, forgetAt uint64) {
-	old, kept := s.tokens[t.ID], &keptToken{t, forgetAt}
+	old := s.tokens[t.ID]
 	if old != nil {
 		s.core.Sum -= old.digest()
 		s.countBindings(old, -1)
 	}
+
+	kept := &keptToken{Token: t, forgetAt: forgetAt}
 	s.tokens[t.ID] = kept
 	s.core.Sum += kept.digest()
 	s.countBindings(kept, 1)
@@ -169,6 +202,7 @@ func (s *Store) forgetToken(t *keptToken) {
 	if t.RevokedAt != 0 {
 		s.trustedFrom = max(s.trustedFrom, t.CreatedAt+1)
 	}
+
 	delete(s.tokens, t.ID)
 	s.core.Sum -= t.digest()
 	s.countBindings(t, -1)
@@ -196,8 +230,10 @@ func (s *Store) ageTokens(before uint64) {
 	if before/ageTokensEvery == s.core.ClusterMS/ageTokensEvery {
 		return
 	}
+
 	for _, t := range s.tokens {
-		switch valid := t.valid(s.core.Wall); {
+		valid := t.valid(s.core.Wall)
+		switch {
 		case valid && t.forgetAt != 0:
 			s.putToken(t.Token, 0)
 		case !valid && t.forgetAt == 0:
@@ -216,25 +252,4 @@ func (s *Store) countBindings(t *keptToken, delta int) {
 	for _, ns := range t.Namespaces {
 		s.bind(ns, delta)
 	}
-}
-
-// TokenExpiry says when a token expires, in Unix milliseconds.
-type TokenExpiry struct {
-	ID string
-	At int64
-}
-
-// TokenExpiries returns the tokens that have an expiry and are not revoked, in no particular order.
-func (r *Reader) TokenExpiries() (list []TokenExpiry) {
-	for _, t := range r.tokens {
-		if t.ExpiresAt != 0 && t.RevokedAt == 0 {
-			list = append(list, TokenExpiry{t.ID, t.ExpiresAt})
-		}
-	}
-	return list
-}
-
-// FirstTokenRevoked reports whether the first token with a hash was revoked.
-func (r *Reader) FirstTokenRevoked(hash [32]byte) bool {
-	return r.FirstTokenRevokedAt(hash) != 0
 }
