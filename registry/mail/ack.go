@@ -13,6 +13,7 @@ func (s *Store) Ack(ns, id string, upTo uint64, messages []MessageID) Result {
 	if upTo > s.lastOffset(b) {
 		return s.result(core.BeyondEnd)
 	}
+
 	slots, known := s.pendingAmong(b, messages)
 	if !known {
 		return s.result(core.NoMessage)
@@ -20,6 +21,7 @@ func (s *Store) Ack(ns, id string, upTo uint64, messages []MessageID) Result {
 	if b == nil {
 		return s.result(core.OK)
 	}
+
 	slots = s.sortByOffset(append(slots, s.readUpTo(b, upTo)...))
 	if len(slots) > 0 {
 		originals := s.waitingOriginals(slots)
@@ -43,7 +45,7 @@ func (s *Store) readUpTo(b *mailbox, offset uint64) []uint32 {
 	return slices.DeleteFunc(slices.Clone(slots), func(slot uint32) bool { return s.at(slot).awaitsRedelivery() })
 }
 
-// lastOffset returns the last offset that was given in a mailbox. If there is no mailbox (nil),
+// lastOffset returns the last offset that a mailbox has assigned. If there is no mailbox (nil),
 // it returns the floor, which no offset of a forgotten mailbox exceeds.
 func (r *Reader) lastOffset(b *mailbox) uint64 {
 	if b == nil {
@@ -52,12 +54,13 @@ func (r *Reader) lastOffset(b *mailbox) uint64 {
 	return b.last
 }
 
-// pendingAmong returns the pending ones among some messages. known is false if ids were given
-// and the mailbox knows none of them.
+// pendingAmong returns the slots of the pending messages among ids. known is false if ids is not
+// empty and the mailbox knows none of them.
 func (s *Store) pendingAmong(b *mailbox, ids []MessageID) (pending []uint32, known bool) {
 	if b == nil {
 		return nil, len(ids) == 0
 	}
+
 	known = len(ids) == 0
 	for _, id := range ids {
 		slot, ok := s.find(b, id)
@@ -69,7 +72,7 @@ func (s *Store) pendingAmong(b *mailbox, ids []MessageID) (pending []uint32, kno
 	return pending, known
 }
 
-// sortByOffset sorts slots of one mailbox by offset and removes repetitions.
+// sortByOffset sorts slots of one mailbox by offset and removes duplicates.
 func (r *mailroom) sortByOffset(slots []uint32) []uint32 {
 	byOffset := func(a, b uint32) int { return cmp.Compare(r.at(a).offset, r.at(b).offset) }
 	if !slices.IsSortedFunc(slots, byOffset) {

@@ -10,8 +10,8 @@ import (
 	"github.com/rollcall/rollcall/registry/internal/slotset"
 )
 
-// The tests of package registry use this file, since only they have real leases. Its functions are no
-// methods, so that the linker leaves them out of programs.
+// The tests of package registry use this file, since only they have real leases. It declares functions
+// instead of methods, so that the linker leaves them out of binaries.
 
 // Audit recounts everything that a store keeps up to date, and returns an error if an invariant is
 // broken.
@@ -51,7 +51,8 @@ func IsBehind(s *Store, ns, id string) bool {
 // auditMessages checks the invariants of mailboxes and messages.
 func auditMessages(s *Store) error {
 	r := &s.mailroom
-	bytes, ids, occupied := uint64(0), 0, 0
+	var bytes uint64
+	var ids int
 	used := make(map[string]uint64)
 	r.each(func(slot uint32, m *message) {
 		ids++
@@ -60,13 +61,15 @@ func auditMessages(s *Store) error {
 			used[r.boxes[m.box].NS] += uint64(m.size) + messageOverhead
 		}
 	})
+
 	if bytes != r.bodies || ids != r.live {
 		return fmt.Errorf("%d messages of %d bytes, counted %d of %d", ids, bytes, r.live, r.bodies)
 	}
 	if !maps.Equal(used, r.used) {
 		return fmt.Errorf("the mail of namespaces is %v, counted %v", used, r.used)
 	}
-	listed, pending, dead := 0, 0, 0
+
+	var occupied, listed, pending, dead int
 	for n, b := range r.boxes {
 		if b == nil {
 			continue
@@ -74,12 +77,15 @@ func auditMessages(s *Store) error {
 		if err := auditMailbox(s, b, uint32(n)); err != nil {
 			return fmt.Errorf("mailbox %v: %w", b.Identity, err)
 		}
+
 		if len(b.pending)+len(b.dead) > 0 {
 			occupied++
 		}
 		listed += len(b.pending) + len(b.dead) + b.tombstones
-		pending, dead = pending+len(b.pending), dead+len(b.dead)
+		pending += len(b.pending)
+		dead += len(b.dead)
 	}
+
 	if t := s.Totals(); t.Pending != pending || t.Dead != dead {
 		return fmt.Errorf("totals %+v, a recount gives %d pending and %d dead", t, pending, dead)
 	}
@@ -89,6 +95,7 @@ func auditMessages(s *Store) error {
 	if occupied != r.occupied {
 		return fmt.Errorf("%d mailboxes have messages, counted %d", occupied, r.occupied)
 	}
+
 	for _, a := range []*slotset.Heap{&r.deadlines, &r.aging, &r.idle, &r.gaps.oldest} {
 		if err := a.Audit(); err != nil {
 			return err
@@ -97,6 +104,7 @@ func auditMessages(s *Store) error {
 	return nil
 }
 
+// auditMailbox checks the counts and lists of the mailbox with the local number n.
 func auditMailbox(s *Store, b *mailbox, n uint32) error {
 	r := &s.mailroom
 	if b.local != n || r.names[b.Identity] != n {
@@ -108,22 +116,28 @@ func auditMailbox(s *Store, b *mailbox, n uint32) error {
 	if b.bytes != r.bodyBytes(b.pending) || b.deadBytes != r.bodyBytes(b.dead) {
 		return fmt.Errorf("%d and %d bytes, counted %d and %d", r.bodyBytes(b.pending), r.bodyBytes(b.dead), b.bytes, b.deadBytes)
 	}
-	nacked := slices.DeleteFunc(slices.Clone(b.pending), func(slot uint32) bool { return r.at(slot).attempts == 0 })
-	if want := slices.DeleteFunc(slices.Clone(b.pending), func(slot uint32) bool { return !r.at(slot).isBarrier() }); !slices.Equal(want, b.barriers) {
-		return fmt.Errorf("barriers %v, listed %v", want, b.barriers)
+
+	barriers := slices.DeleteFunc(slices.Clone(b.pending), func(slot uint32) bool { return !r.at(slot).isBarrier() })
+	if !slices.Equal(barriers, b.barriers) {
+		return fmt.Errorf("barriers %v, listed %v", barriers, b.barriers)
 	}
+
 	var tombs, lost int
 	for at := b.oldest; at != 0; at = r.at(at - 1).place {
-		if tombs++; r.at(at-1).state == MessageExpired {
+		tombs++
+		if r.at(at-1).state == MessageExpired {
 			lost++
 		}
 		if next := r.at(at - 1).place; next == 0 && at != b.newest {
 			return fmt.Errorf("the newest tombstone is %d, not %d", at, b.newest)
 		}
 	}
+
+	nacked := slices.DeleteFunc(slices.Clone(b.pending), func(slot uint32) bool { return r.at(slot).attempts == 0 })
 	if !slices.Equal(nacked, b.nacked) || tombs != b.tombstones || lost != len(b.lost) {
 		return fmt.Errorf("nacked %v, listed %v; %d tombstones, %d expired, counted %d, %d", nacked, b.nacked, tombs, lost, b.tombstones, len(b.lost))
 	}
+
 	for _, q := range []sequence{b.pending, b.dead, b.lost} {
 		for i := 1; i < len(q); i++ {
 			if r.at(q[i-1]).offset >= r.at(q[i]).offset {
@@ -137,9 +151,12 @@ func auditMailbox(s *Store, b *mailbox, n uint32) error {
 // auditSharing recounts the references to shared bodies and the mailboxes that are behind.
 func auditSharing(s *Store) error {
 	r := &s.mailroom
-	shares, waiting, copies := make(map[BodyKey]share), make(map[string]int), make(map[uint32]uint32)
+	shares := make(map[BodyKey]share)
+	waiting := make(map[string]int)
+	copies := make(map[uint32]uint32)
 	bound := make(map[uint32]bool) // the mailbox has a copy that ends with its lease
 	var receipts, behind int
+
 	r.each(func(slot uint32, m *message) {
 		h := shares[r.contentKey(slot)]
 		switch {
@@ -163,10 +180,12 @@ func auditSharing(s *Store) error {
 	if !maps.Equal(shares, r.shares) || !maps.Equal(waiting, r.waiting) || receipts != len(r.receipts) {
 		return fmt.Errorf("shares %v, waiting %v, %d originals; counted %+v", shares, waiting, receipts, r.sharing)
 	}
+
 	for _, b := range r.boxes {
 		if b == nil {
 			continue
 		}
+
 		_, alive := s.leases.Find(b.NS, b.ID)
 		isOrphaned := bound[b.local] && !alive && !b.behind
 		if b.copies != copies[b.local] || isOrphaned || b.isEmpty() != r.idle.Has(b.local) {
@@ -176,13 +195,14 @@ func auditSharing(s *Store) error {
 			behind++
 		}
 	}
+
 	if behind != r.behind.Len() {
 		return fmt.Errorf("%d mailboxes are behind, %d are queued", behind, r.behind.Len())
 	}
 	return r.behind.Audit()
 }
 
-// auditTroubles recounts the retained messages, and the mailboxes with unread mail.
+// auditTroubles recounts the retained messages and the mailboxes with unread mail.
 func auditTroubles(s *Store) (err error) {
 	all, withUnread := 0, 0
 	s.each(func(slot uint32, m *message) {
@@ -221,11 +241,13 @@ func auditSenders(s *Store) error {
 		messages, copies, queued int
 		bytes, kept              uint64
 	}
+
 	want, got := make(map[core.Identity]sums), make(map[core.Identity]sums)
 	r.each(func(slot uint32, m *message) {
 		if m.state > MessageDead {
 			return
 		}
+
 		a := r.senders.of(slot)
 		name := core.Identity{NS: r.boxes[m.box].NS, ID: a.sender}
 		v := want[name]
@@ -241,14 +263,16 @@ func auditSenders(s *Store) error {
 		}
 		want[name] = v
 	})
+
 	var total uint64
 	for name, a := range r.senders.byName {
-		got[name] = sums{a.messages, a.copies, a.queue.Len(), a.bytes, a.kept}
+		got[name] = sums{messages: a.messages, copies: a.copies, queued: a.queue.Len(), bytes: a.bytes, kept: a.kept}
 		total += a.bytes
 		if err := a.queue.Audit(); err != nil {
 			return err
 		}
 	}
+
 	if !maps.Equal(got, want) || len(r.senders.accounts)-len(r.senders.unused) != len(want) {
 		return fmt.Errorf("the accounts are %v, a recount gives %v", got, want)
 	}

@@ -35,7 +35,7 @@ func (r *mailroom) isHeldBack(slot uint32) bool {
 	return m.offset <= b.heldUpTo || r.isBlocked(b) && m.offset > r.lastReadable(b)
 }
 
-// setBlocking says whether a failed message holds back the later ones.
+// setBlocking sets whether a failed message holds back the later ones.
 func (s *Store) setBlocking(b *mailbox, slot uint32, blocks bool) {
 	m := s.at(slot)
 	if blocks == (m.marks&blocking != 0) {
@@ -76,7 +76,7 @@ func (s *Store) unlistBarriers(b *mailbox, slots []uint32) {
 	}
 }
 
-// lacksEarlier reports whether a device is still to get a message that no later one may pass. home is the
+// lacksEarlier reports whether a device has yet to receive a message that no later one may pass. home is the
 // mailbox of its owner, and may be nil. Devices get these messages in order, so the last one decides.
 func (s *Store) lacksEarlier(device uint32, home *mailbox) bool {
 	if home == nil {
@@ -90,7 +90,7 @@ func (s *Store) lacksEarlier(device uint32, home *mailbox) bool {
 	return !s.knowsLast(s.mailboxOf(device), inOrder)
 }
 
-// knowsLast reports whether a mailbox, which may be nil, has had the last of some messages, if there are any.
+// knowsLast reports whether q is empty, or a mailbox knows its last message. The mailbox may be nil.
 func (r *mailroom) knowsLast(b *mailbox, q sequence) bool {
 	return len(q) == 0 || r.knows(b, r.at(q[len(q)-1]).id)
 }
@@ -103,6 +103,7 @@ func (s *Store) noteFailure(slot uint32) {
 	}
 }
 
+// expireFailedOriginals expires the pending originals of the copies that noteFailure has recorded.
 func (s *Store) expireFailedOriginals() {
 	for _, key := range s.entry.failed {
 		if at := s.shares[key].original; at != 0 {

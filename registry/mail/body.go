@@ -26,6 +26,12 @@ func newBodyKey(number, offset uint64) (k BodyKey) {
 	return k
 }
 
+// number returns the number of the mailbox.
+func (k BodyKey) number() uint64 { return binary.BigEndian.Uint64(k[:8]) }
+
+// offset returns the first offset of the message.
+func (k BodyKey) offset() uint64 { return binary.BigEndian.Uint64(k[8:]) }
+
 // Bits of the record of a body.
 const (
 	bodyBinary    = 1 << iota
@@ -33,30 +39,40 @@ const (
 	bodyAll       = 1<<iota - 1
 )
 
-// appendBody returns the encoded body in a new slice.
-func appendBody(b *Body, wall int64) []byte {
-	dst := make([]byte, 0, len(b.Data)+len(b.From)+len(b.Owner)+len(b.Service)+2*binary.MaxVarintLen64+2)
-	delivered := b.Owner != "" || b.Service != ""
-	dst = record.AppendString(append(dst, record.Version, record.Bit(b.Binary, bodyBinary)|record.Bit(delivered, bodyRecipient)), b.From)
-	if delivered {
-		dst = record.AppendString(record.AppendString(dst, b.Owner), b.Service)
+// encodeBody returns the record of a body in a new slice.
+func encodeBody(b *Body, wall int64) []byte {
+	size := len(b.Data) + len(b.From) + len(b.Owner) + len(b.Service) + 2*binary.MaxVarintLen64 + 2
+	hasRecipient := b.Owner != "" || b.Service != ""
+	flags := record.Bit(b.Binary, bodyBinary) | record.Bit(hasRecipient, bodyRecipient)
+
+	dst := make([]byte, 0, size)
+	dst = append(dst, record.Version, flags)
+	dst = record.AppendString(dst, b.From)
+	if hasRecipient {
+		dst = record.AppendString(dst, b.Owner)
+		dst = record.AppendString(dst, b.Service)
 	}
-	return append(binary.AppendVarint(dst, wall), b.Data...)
+	dst = binary.AppendVarint(dst, wall)
+	return append(dst, b.Data...)
 }
 
-// DecodeBody decodes a record of KindBody. Data aliases it. The error is
+// DecodeBody decodes a record of KindBody. Body.Data aliases value. The error is
 // [record.ErrMalformed].
 func DecodeBody(value []byte) (Body, error) {
 	r := record.NewReader(value)
 	if r.Byte() != record.Version {
 		return Body{}, fmt.Errorf("decode body: version: %w", record.ErrMalformed)
 	}
+
 	flags := r.Flags(bodyAll)
 	b := Body{Binary: flags&bodyBinary != 0, From: r.Text()}
 	if flags&bodyRecipient != 0 {
-		b.Owner, b.Service = r.Text(), r.Text()
+		b.Owner = r.Text()
+		b.Service = r.Text()
 	}
-	b.Wall, b.Data = r.Varint(), r.Rest()
+	b.Wall = r.Varint()
+	b.Data = r.Rest()
+
 	if err := r.Err(); err != nil {
 		return Body{}, fmt.Errorf("decode body: %w", err)
 	}

@@ -15,7 +15,7 @@ const heldBackReason = "expired behind a failed message"
 // requeuedReason is the reason of a dead letter that no reader has taken since its requeue.
 const requeuedReason = "expired unread after a requeue"
 
-// diesAtExpiry reports whether a pending message becomes a dead letter when its time is over.
+// diesAtExpiry reports whether a pending message becomes a dead letter when its TTL ends.
 func (r *Reader) diesAtExpiry(slot uint32) bool {
 	m := r.at(slot)
 	if m.marks&original != 0 {
@@ -26,7 +26,7 @@ func (r *Reader) diesAtExpiry(slot uint32) bool {
 	return metFailure && !r.isStale(slot) && m.isForProgram(r.readerOf(r.boxes[m.box]))
 }
 
-// killOverdue turns a message into a dead letter because its time is over.
+// killOverdue turns a message into a dead letter because its TTL has ended.
 func (s *Store) killOverdue(slot uint32) {
 	m := s.at(slot)
 	b := s.boxes[m.box]
@@ -34,7 +34,7 @@ func (s *Store) killOverdue(slot uint32) {
 	s.markMailboxChanged(b)
 
 	switch {
-	case m.attempts > 0:
+	case m.attempts > 0: // it keeps the reason of its last nack
 	case s.isHeldBack(slot):
 		s.keepReason(slot, heldBackReason)
 	default:
@@ -96,7 +96,8 @@ func (r *mailroom) unlistDead(b *mailbox, slots []uint32) {
 // trimDead expires the dead letters beyond keep that are not retained, but at most steps of them, so
 // that one entry does not take long after the limit was lowered.
 func (s *Store) trimDead(b *mailbox, keep, steps int) {
-	if n := min(steps, len(b.dead)-int(b.retainedDead)-keep); n > 0 {
+	excess := len(b.dead) - int(b.retainedDead) - keep
+	if n := min(steps, excess); n > 0 {
 		for _, slot := range s.oldestDead(b, n) {
 			s.expireMessage(slot)
 		}
@@ -114,7 +115,7 @@ func (r *mailroom) oldestDead(b *mailbox, n int) []uint32 {
 	return dead[:n]
 }
 
-// Discard makes dead letters expire. Result.Acked is their number.
+// Discard expires dead letters. Result.Acked is their number.
 func (s *Store) Discard(ns, id string, messages []MessageID) Result {
 	b := s.currentMailbox(ns, id)
 	if !slices.ContainsFunc(messages, func(id MessageID) bool { return s.knows(b, id) }) {
@@ -135,7 +136,7 @@ func (s *Store) Discard(ns, id string, messages []MessageID) Result {
 	return Result{Revision: s.core.Revision, Effect: Effect{Acked: discarded, Pending: len(b.pending)}}
 }
 
-// Requeue moves a dead letter to the end of its mailbox, and counts its nacks from 0.
+// Requeue moves a dead letter to the end of its mailbox, and resets its count of nacks.
 func (s *Store) Requeue(ns, id string, message MessageID) Result {
 	b := s.currentMailbox(ns, id)
 	if b == nil {
@@ -145,10 +146,12 @@ func (s *Store) Requeue(ns, id string, message MessageID) Result {
 	if !known || s.at(slot).state != MessageDead {
 		return s.result(core.NoMessage)
 	}
+
 	// A dead letter already counts for all other limits, and a retained one for these too.
 	if m := s.at(slot); m.marks&retained == 0 && !s.limits.admit(b, uint64(m.size)) {
 		return s.result(core.MailboxFull)
 	}
+
 	s.core.NextRevision()
 	s.requeueMessage(b, slot)
 	return s.messageResult(core.OK, b, slot)
@@ -159,6 +162,7 @@ func (s *Store) Requeue(ns, id string, message MessageID) Result {
 func (s *Store) requeueMessage(b *mailbox, slot uint32) {
 	s.unlistMessages(b, slot)
 	s.forgetReason(slot)
+
 	first := s.firstOffset(slot)
 	s.changeMessage(slot, func(m *message) {
 		m.attempts = 0

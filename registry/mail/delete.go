@@ -9,12 +9,13 @@ import (
 // MaxDeleted is how many messages and copies one Delete ends. It is part of the rules.
 const MaxDeleted = 5000
 
-// Delete makes the mail of an id, an owner or a sender expire; the first that is not empty counts.
+// Delete expires the mail of an id, an owner or a sender. It uses the first of these that is not empty.
 // Result.Acked is the number of messages that it ended, and Result.Pending the number that is left.
 func (s *Store) Delete(ns, id, owner, sender string) Result {
 	if s.entry.isBusy() {
 		return s.result(core.Busy)
 	}
+
 	var done Result
 	switch {
 	case id != "":
@@ -30,6 +31,7 @@ func (s *Store) Delete(ns, id, owner, sender string) Result {
 	case sender != "":
 		s.emptyAccount(s.senders.find(ns, sender), &done)
 	}
+
 	done.Revision = s.core.Revision
 	return done
 }
@@ -47,7 +49,7 @@ func (s *Store) DeleteAbandoned(ns, owner, id string) Result {
 	return done
 }
 
-// Cancel makes one message to an owner expire, with the copies that its devices have not acknowledged.
+// Cancel expires one message to an owner, with the copies that its devices have not acknowledged.
 // Result.Message is the original afterwards, and Result.Acked counts it and the copies that ended.
 func (s *Store) Cancel(ns, owner string, id MessageID) Result {
 	home := s.mailbox(ns, ownerMailbox+owner)
@@ -57,23 +59,32 @@ func (s *Store) Cancel(ns, owner string, id MessageID) Result {
 	if s.entry.isBusy() {
 		return s.result(core.Busy)
 	}
+
 	slot, _ := s.find(home, id)
 	done := Result{Effect: Effect{Message: s.describe(slot)}}
 	if done.Message.State == MessagePending {
 		s.dropMessage(slot)
-		done.Message.State, done.Acked = MessageExpired, 1
+		done.Message.State = MessageExpired
+		done.Acked = 1
 	}
+
 	for _, b := range s.deviceMailboxes(ns, owner) {
 		s.entry.scanned++
 		if b == nil {
 			continue
 		}
+
 		// The same id may also have been sent to the device itself, or to one of its rooms.
-		if held, known := s.find(b, id); known && s.at(held).marks&copied != 0 && s.sources.get(held) == done.Message.Key {
-			s.dropMessage(held)
-			if done.Acked++; !b.behind {
-				s.topUp(b)
-			}
+		held, known := s.find(b, id)
+		isCopy := known && s.at(held).marks&copied != 0 && s.sources.get(held) == done.Message.Key
+		if !isCopy {
+			continue
+		}
+
+		s.dropMessage(held)
+		done.Acked++
+		if !b.behind {
+			s.topUp(b)
 		}
 	}
 
@@ -84,7 +95,7 @@ func (s *Store) Cancel(ns, owner string, id MessageID) Result {
 	return done
 }
 
-// emptyMailbox drops the mail of a mailbox, which may be nil, until done has MaxDeleted.
+// emptyMailbox drops the mail of a mailbox, which may be nil, until done.Acked reaches MaxDeleted.
 func (s *Store) emptyMailbox(b *mailbox, done *Result) {
 	if b == nil {
 		return
@@ -102,7 +113,7 @@ func (s *Store) dropKeptCopies(b *mailbox, done *Result) {
 	s.dropMessages(slices.DeleteFunc(slices.Concat(b.pending, b.dead), isDirect), done)
 }
 
-// dropMessages drops messages until done has MaxDeleted, and counts the rest as pending.
+// dropMessages drops messages until done.Acked reaches MaxDeleted, and counts the rest as pending.
 func (s *Store) dropMessages(slots []uint32, done *Result) {
 	n := min(len(slots), MaxDeleted-done.Acked)
 	done.Acked += n
@@ -118,14 +129,16 @@ func (s *Store) emptyAccount(a *account, done *Result) {
 	if a == nil {
 		return
 	}
-	for ; a.messages > 0 && done.Acked < MaxDeleted; done.Acked++ {
+
+	for a.messages > 0 && done.Acked < MaxDeleted {
 		slot, _ := a.queue.First()
 		s.dropMessage(slot)
+		done.Acked++
 	}
 	done.Pending = a.messages
 }
 
-// dropMessage makes a pending message or a dead letter expire before its time. A stale copy leaves no
+// dropMessage expires a pending message or a dead letter early. A stale copy leaves no
 // tombstone; see dropStale.
 func (s *Store) dropMessage(slot uint32) {
 	s.entry.copied++
@@ -133,6 +146,7 @@ func (s *Store) dropMessage(slot uint32) {
 		s.expireMessage(slot)
 		return
 	}
+
 	b := s.boxes[s.at(slot).box]
 	s.core.NextRevision()
 	s.markMailboxChanged(b)

@@ -1,8 +1,6 @@
 package mail
 
 import (
-	"strings"
-
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/record"
@@ -25,10 +23,11 @@ const (
 // so that many large sends cannot hold up the heartbeats behind them.
 const deliverSteps = 25_000
 
-// scanSteps is the same limit for the members that an entry has looked at. A message to a service
+// scanSteps is the same limit for the members that an entry has scanned. A message to a service
 // that is too large, or whose mailboxes are full, costs a scan although it makes no copy.
 const scanSteps = 100_000
 
+// isBusy reports whether the entry has reached a limit of its work.
 func (t *entryWork) isBusy() bool {
 	return t.sent+t.copied >= deliverSteps || t.scanned >= scanSteps
 }
@@ -52,7 +51,12 @@ func (f Fanout) Append(dst []byte) []byte {
 }
 
 // ReadFanout reads what Fanout.Append has appended.
-func ReadFanout(r *record.Reader) Fanout { return Fanout{int(r.Uvarint32()), int(r.Uvarint32())} }
+func ReadFanout(r *record.Reader) Fanout {
+	return Fanout{
+		Recipients: int(r.Uvarint32()),
+		Skipped:    int(r.Uvarint32()),
+	}
+}
 
 // multicast is a message to an owner or, if Owner is empty, to a service.
 type multicast struct {
@@ -68,9 +72,7 @@ func (c *multicast) home() string {
 	return serviceMailbox + c.Service
 }
 
-// isInternal reports whether a mailbox belongs to an owner or a service.
-func (b *mailbox) isInternal() bool { return strings.HasPrefix(b.ID, "/") }
-
+// sender returns the hash of Body.From, which is 0 only if that is empty.
 func (c *multicast) sender() uint64 {
 	if c.Body.From == "" {
 		return 0
@@ -81,7 +83,7 @@ func (c *multicast) sender() uint64 {
 // Deliver copies a message into the mailboxes of an owner's devices or, if owner is empty, of a
 // service's members. registry.Deliver describes the rules.
 func (s *Store) Deliver(p *Post, owner, service string) (Fanout, Result) {
-	c := multicast{*p, owner, service}
+	c := multicast{Post: *p, Owner: owner, Service: service}
 	home := s.mailbox(c.NS, c.home())
 	if home != nil {
 		if slot, known := s.find(home, c.Message); known {
@@ -89,6 +91,7 @@ func (s *Store) Deliver(p *Post, owner, service string) (Fanout, Result) {
 			return first.Fanout, Result{Code: core.Duplicate, Revision: first.revision}
 		}
 	}
+
 	leases, code := c.recipients(s, home)
 	if code != core.OK {
 		return Fanout{}, s.result(code)
@@ -96,7 +99,8 @@ func (s *Store) Deliver(p *Post, owner, service string) (Fanout, Result) {
 	if s.isEarly(p, home) {
 		return Fanout{}, s.result(core.NoMessage)
 	}
-	leases, skipped, done := c.sortOut(s, home, leases)
+
+	leases, skipped, done := c.selectOpen(s, home, leases)
 	blocked := s.blockedDevice(p, owner, home)
 	if code := c.admit(s, home, leases, blocked); code != core.OK {
 		return Fanout{}, s.result(code)
@@ -112,7 +116,10 @@ func (s *Store) Deliver(p *Post, owner, service string) (Fanout, Result) {
 	}
 
 	revision := s.core.Revision
-	s.changeMessage(slot, func(*message) { s.receipts[slot] = receipt{done, revision, c.sender()} })
+	s.changeMessage(slot, func(*message) {
+		s.receipts[slot] = receipt{Fanout: done, revision: revision, sender: c.sender()}
+	})
+
 	if c.Owner == "" {
 		for _, b := range skipped {
 			s.noteMiss(b, c.Service)
@@ -128,22 +135,27 @@ func (c *multicast) recipients(s *Store, home *mailbox) ([]uint32, core.Code) {
 	if s.entry.isBusy() {
 		return nil, core.Busy
 	}
+
 	if c.Owner == "" {
 		members, scanned, ok := s.leases.Members(c.NS, c.Service, c.Sender)
-		if s.entry.scanned += scanned; !ok {
+		s.entry.scanned += scanned
+		if !ok {
 			return nil, core.TooManyRecipients
 		}
 		return members, core.OK
 	}
+
 	if code := c.checkWaiting(s, home); code != core.OK {
 		return nil, code
 	}
+
 	devices := s.leases.AppendDevices(nil, c.NS, c.Owner)
 	for _, slot := range devices {
 		if s.lacksEarlier(slot, home) {
 			s.Welcome(*s.leases.Link(slot), c.NS, s.leases.ID(slot), c.Owner)
 		}
-		// The message must not overtake those that a new device is still to get.
+
+		// The message must not overtake the messages that a new device has yet to receive.
 		if b := s.mailboxOf(slot); b != nil && b.behind {
 			if s.entry.isBusy() {
 				return nil, core.Busy
@@ -156,7 +168,8 @@ func (c *multicast) recipients(s *Store, home *mailbox) ([]uint32, core.Code) {
 
 // checkWaiting checks the limits of an owner's mailbox, which may be nil.
 func (c *multicast) checkWaiting(s *Store, home *mailbox) core.Code {
-	limits, size := s.limits, uint64(len(c.Body.Data))
+	size := uint64(len(c.Body.Data))
+	limits := s.limits
 	limits.Messages = min(limits.Messages, MaxWaiting)
 	if !limits.admit(home, size) {
 		return core.MailboxFull
@@ -171,7 +184,8 @@ func (c *multicast) checkWaiting(s *Store, home *mailbox) core.Code {
 	}
 
 	size += s.bodyBytes(used)
-	if len(used) > 0 && (len(used) >= int(limits.Messages/SenderShare) || size > limits.Bytes/SenderShare) {
+	exceedsShare := len(used) >= int(limits.Messages/SenderShare) || size > limits.Bytes/SenderShare
+	if len(used) > 0 && exceedsShare {
 		return core.SenderFull
 	}
 	return core.OK
@@ -208,16 +222,19 @@ func (c *multicast) deadFromTicket(s *Store, b *mailbox) (slots []uint32) {
 	return slots
 }
 
-// sortOut returns the leases that get a copy. It leaves out those whose mailboxes are full or know
-// the message id.
-func (c *multicast) sortOut(s *Store, home *mailbox, leases []uint32) (open []uint32, skipped []*mailbox, done Fanout) {
-	open = leases[:0]
+// selectOpen returns the leases that get a copy. It leaves out the leases whose mailboxes are full or
+// know the message id.
+func (c *multicast) selectOpen(s *Store, home *mailbox, leases []uint32) (open []uint32, skipped []*mailbox, done Fanout) {
+	size := len(c.Body.Data)
 	backlogs := s.newBacklogs(c.NS)
+
+	open = leases[:0]
 	for _, slot := range leases {
-		switch b := s.mailboxOf(slot); {
+		b := s.mailboxOf(slot)
+		switch {
 		case s.knows(b, c.Message):
 			done.Recipients++
-		case !s.lacksEarlier(slot, home) && s.limits.admit(b, uint64(len(c.Body.Data))) && backlogs.admit(slot, len(c.Body.Data)):
+		case !s.lacksEarlier(slot, home) && s.limits.admit(b, uint64(size)) && backlogs.admit(slot, size):
 			done.Recipients++
 			open = append(open, slot)
 		default:
@@ -250,11 +267,15 @@ func (c *multicast) admit(s *Store, home *mailbox, leases []uint32, blocked *mai
 	return s.admitMail(c.NS, c.Sender, size, originals, copies, measure)
 }
 
+// addOriginal stores the message in the mailbox of its owner or service, and returns its slot.
 func (c *multicast) addOriginal(s *Store) uint32 {
 	p := c.Post
-	if p.Body.Owner, p.Body.Service = c.Owner, ""; c.Owner == "" {
+	p.Body.Owner = c.Owner
+	p.Body.Service = ""
+	if c.Owner == "" {
 		p.Body.Service = c.Service
 	}
+
 	home := s.prepareMailbox(c.NS, c.home(), s.mailbox(c.NS, c.home()))
 	toRoom := c.Owner == "" && s.leases.IsRoom(c.NS, c.Service, c.Sender)
 	return s.addMessage(home, &p, original|s.personalMarks(toRoom))

@@ -46,7 +46,8 @@ func (s *Store) keepHeldMail(b *mailbox) {
 // owner is empty for other leases.
 func (s *Store) Welcome(link lease.MailboxLink, ns, id, owner string) {
 	b := s.linked(link)
-	if owner != "" && s.Waiting(ns, owner) > 0 && (b == nil || !b.behind) {
+	isBehind := b != nil && b.behind
+	if owner != "" && s.Waiting(ns, owner) > 0 && !isBehind {
 		b = s.prepareMailbox(ns, id, b)
 		s.markMailboxChanged(b)
 		s.fallBehind(b, 0)
@@ -55,19 +56,25 @@ func (s *Store) Welcome(link lease.MailboxLink, ns, id, owner string) {
 }
 
 // topUp gives a device that has acknowledged messages the waiting ones that did not fit before. A
-// device that has missed none has at least as many copies as wait, so most acks scan nothing.
+// device that has missed none has a copy of each waiting message, so most acks scan nothing.
 func (s *Store) topUp(b *mailbox) {
 	if s.WaitingIn(b.NS) == 0 {
 		return
 	}
+
 	device, owner := s.deviceOf(b)
-	if home := s.mailbox(b.NS, ownerMailbox+owner); home != nil && (int(b.copies) < len(home.pending) || s.lacksEarlier(device, home)) {
+	home := s.mailbox(b.NS, ownerMailbox+owner)
+	if home == nil {
+		return
+	}
+
+	if int(b.copies) < len(home.pending) || s.lacksEarlier(device, home) {
 		s.fallBehind(b, 0)
 		s.tryCatchUp(b)
 	}
 }
 
-// CatchingUp reports whether mailboxes wait for a later entry to follow their leases.
+// CatchingUp reports whether mailboxes wait for a later entry to catch up with their leases.
 func (s *Store) CatchingUp() bool { return s.behind.Len() > 0 }
 
 // LimitCatchUp replaces copySteps, for simulations.
@@ -85,7 +92,10 @@ func (s *Store) fallBehind(b *mailbox, stale uint64) {
 	if !b.behind {
 		s.behind.Add(b.local)
 	}
-	s.changeMailbox(b, func(b *mailbox) { b.behind, b.stale = true, stale })
+	s.changeMailbox(b, func(b *mailbox) {
+		b.behind = true
+		b.stale = stale
+	})
 }
 
 // isStale reports whether a message is a copy for an earlier lease of its mailbox's id.
@@ -152,7 +162,7 @@ func (s *Store) deviceMailboxes(ns, owner string) (boxes []*mailbox) {
 	return boxes
 }
 
-// devicesWithDeadLetters returns those of deviceMailboxes that have retained dead letters.
+// devicesWithDeadLetters returns the deviceMailboxes that have retained dead letters.
 func (s *Store) devicesWithDeadLetters(ns, owner string) []*mailbox {
 	if len(s.failedAt) == 0 {
 		return nil
@@ -171,9 +181,10 @@ func (s *Store) currentMailbox(ns, id string) *mailbox {
 
 // catchUpMailboxes does the work that the commands of this entry and of earlier ones have left.
 func (s *Store) catchUpMailboxes() {
-	for limit := s.steps + s.entry.sent; s.entry.copied < limit; {
-		n, some := s.behind.First()
-		if !some {
+	limit := s.steps + s.entry.sent
+	for s.entry.copied < limit {
+		n, ok := s.behind.First()
+		if !ok {
 			break
 		}
 		s.catchUp(s.boxes[n])
@@ -181,7 +192,7 @@ func (s *Store) catchUpMailboxes() {
 	s.entry.copied = 0
 }
 
-// catchUp drops the stale copies of a mailbox and adds what waits for its device.
+// catchUp drops the stale copies of a mailbox, and copies the messages that wait for its device.
 func (s *Store) catchUp(b *mailbox) {
 	s.entry.copied++
 	if b.stale != 0 {
@@ -191,11 +202,16 @@ func (s *Store) catchUp(b *mailbox) {
 		s.dropStale(b, b.pending)
 		s.dropStale(b, b.dead)
 	}
+
 	if slot, owner := s.deviceOf(b); owner != "" {
 		s.copyWaiting(b, slot, owner)
 	}
+
 	s.behind.Remove(b.local)
-	s.changeMailbox(b, func(b *mailbox) { b.behind, b.stale = false, 0 })
+	s.changeMailbox(b, func(b *mailbox) {
+		b.behind = false
+		b.stale = 0
+	})
 	if b.isEmpty() {
 		s.idle.Add(b.local)
 	}
@@ -219,19 +235,34 @@ func (s *Store) copyWaiting(b *mailbox, device uint32, owner string) {
 	if home == nil {
 		return
 	}
+
 	s.entry.copied += len(home.pending)
-	quota, backlogs, began := s.quotas.MailQuota(), s.newBacklogs(b.NS), s.core.Revision
+	quota := s.quotas.MailQuota()
+	backlogs := s.newBacklogs(b.NS)
+	began := s.core.Revision
+
 	for _, slot := range home.pending {
 		m := s.at(slot)
 		if m.marks&original == 0 || s.knows(b, m.id) {
 			continue
 		}
-		if !s.limits.admit(b, uint64(m.size)) || s.usedBytes()/catchUpHeadroom >= s.limits.TotalBytes ||
-			quota != 0 && s.used[b.NS]/catchUpHeadroom >= quota || !backlogs.admit(device, int(m.size)) {
+
+		fits := s.limits.admit(b, uint64(m.size)) && s.hasHeadroom(b.NS, quota)
+		if !fits || !backlogs.admit(device, int(m.size)) {
 			break
 		}
+
 		s.makeSpaceForCopy(slot, began)
 		s.core.NextRevision() // no offset may exceed the revision
 		s.addCopy(b, slot)
 	}
+}
+
+// hasHeadroom reports whether all mail, and the mail of a namespace with that quota, are within
+// catchUpHeadroom times their limits.
+func (s *Store) hasHeadroom(ns string, quota uint64) bool {
+	if s.usedBytes()/catchUpHeadroom >= s.limits.TotalBytes {
+		return false
+	}
+	return quota == 0 || s.used[ns]/catchUpHeadroom < quota
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/rollcall/rollcall/registry/internal/digest"
 )
 
-// changeMessage changes a message by f, and updates the digest and the persisted state.
+// changeMessage applies f to a message. It updates the digest, and marks the message for the next Flush.
 func (s *Store) changeMessage(slot uint32, f func(*message)) {
 	m := s.at(slot)
 	s.core.Sum -= s.digest(slot)
@@ -15,8 +15,7 @@ func (s *Store) changeMessage(slot uint32, f func(*message)) {
 	s.unflushed.messageChanged(slot, m)
 }
 
-// changeMailbox changes fields of a mailbox by f, and updates the digest and the persisted
-// state.
+// changeMailbox applies f to a mailbox. It updates the digest, and marks the mailbox for the next Flush.
 func (s *Store) changeMailbox(b *mailbox, f func(*mailbox)) {
 	s.core.Sum -= b.digest()
 	f(b)
@@ -50,22 +49,31 @@ func (r *mailroom) digest(slot uint32) uint64 {
 	m := r.at(slot)
 	h := digest.Mix(binary.LittleEndian.Uint64(m.id[:]), binary.LittleEndian.Uint64(m.id[8:]))
 	h = digest.Mix(h, r.boxes[m.box].number)
-	h = digest.Mix(digest.Mix(h, m.offset), r.firstOffset(slot))
-	h = r.digestSender(r.digestSharing(digest.Mix(digest.Mix(h, m.until), m.due), slot), slot)
+	h = digest.Mix(h, m.offset)
+	h = digest.Mix(h, r.firstOffset(slot))
+	h = digest.Mix(h, m.until)
+	h = digest.Mix(h, m.due)
+
+	h = r.digestSharing(h, slot)
+	h = r.digestSender(h, slot)
 	if m.marks&retained != 0 {
 		h = digest.Mix(h, r.failedAt[slot])
 	}
 
 	marks := m.marks & (strict | personal | retained | blocking)
-	return digest.Mix(digest.Mix(h, uint64(m.ttl)<<32|uint64(m.size)), uint64(marks)<<40|uint64(m.attempts)<<8|uint64(m.state))
+	h = digest.Mix(h, uint64(m.ttl)<<32|uint64(m.size))
+	return digest.Mix(h, uint64(marks)<<40|uint64(m.attempts)<<8|uint64(m.state))
 }
 
 // digest hashes the fields of a mailbox itself, without its messages.
 func (b *mailbox) digest() uint64 {
 	h := digest.Mix(b.name, b.number)
-	h = digest.Mix(digest.Mix(h, b.last), b.revision)
+	h = digest.Mix(h, b.last)
+	h = digest.Mix(h, b.revision)
+
 	for _, m := range b.misses {
-		h = digest.Mix(digest.MixString(h, m.Service), m.Revision)
+		h = digest.MixString(h, m.Service)
+		h = digest.Mix(h, m.Revision)
 	}
 	if b.behind {
 		h = digest.Mix(h, b.stale)
@@ -76,7 +84,9 @@ func (b *mailbox) digest() uint64 {
 	if b.unread != nil {
 		h = b.unread.mix(h)
 	}
-	return digest.Mix(digest.Mix(h, b.forgotten.From), b.forgotten.To)
+
+	h = digest.Mix(h, b.forgotten.From)
+	return digest.Mix(h, b.forgotten.To)
 }
 
 func digestFloor(floor uint64) uint64 {

@@ -26,8 +26,8 @@ const (
 	mailboxAll    = 1<<iota - 1
 )
 
-// appendRecord leaves out the end of the record as far as it has nothing to say. A record that ends
-// with stale is that of a mailbox that is behind.
+// appendRecord appends the record of a mailbox, without the empty fields at its end. If the record
+// ends with stale, the mailbox is behind.
 func (b *mailbox) appendRecord(dst []byte) []byte {
 	dst = append(dst, record.Version)
 	dst = record.AppendUvarints(dst, b.number, b.last, b.revision, b.forgotten.From, b.forgotten.To)
@@ -51,13 +51,18 @@ func (b *mailbox) appendRecord(dst []byte) []byte {
 	return appendMisses(dst, b.misses)
 }
 
+// readMailbox reads what mailbox.appendRecord has appended after the version.
 func readMailbox(r *record.Reader) mailbox {
 	b := mailbox{
-		number: r.Uvarint(), last: r.Uvarint(), revision: r.Uvarint(),
-		forgotten: Gap{r.Uvarint(), r.Uvarint()}, marks: stored,
+		number:    r.Uvarint(),
+		last:      r.Uvarint(),
+		revision:  r.Uvarint(),
+		forgotten: readGap(r),
+		marks:     stored,
 	}
 	if r.Len() > 0 {
-		b.behind, b.stale = true, r.Uvarint()
+		b.behind = true
+		b.stale = r.Uvarint()
 	}
 	if r.Len() == 0 {
 		return b
@@ -102,21 +107,31 @@ func decodeMarks(flags byte) (m mark) {
 // which are in its key.
 func (r *mailroom) appendRecord(dst []byte, slot uint32) []byte {
 	m := r.at(slot)
-	dst = append(append(dst, record.Version), m.id[:]...)
+	dst = append(dst, record.Version)
+	dst = append(dst, m.id[:]...)
 	dst = append(dst, byte(m.state), m.marks.encode())
 	dst = record.AppendUvarints(dst, m.offset, m.until, m.due, uint64(m.ttl), uint64(m.size), uint64(m.attempts))
+
 	if m.marks&retained != 0 {
 		dst = binary.AppendUvarint(dst, r.failedAt[slot])
 	}
-	return r.appendSender(r.appendSharing(dst, slot), slot)
+	dst = r.appendSharing(dst, slot)
+	return r.appendSender(dst, slot)
 }
 
 // readMessage reads the part of the record that is kept in the message itself.
 func readMessage(r *record.Reader) message {
-	m := message{id: read16(r), state: MessageState(r.Byte())}
-	m.marks = stored | decodeMarks(r.Byte())
-	m.offset, m.until, m.due = r.Uvarint(), r.Uvarint(), r.Uvarint()
-	m.ttl, m.size, m.attempts = r.Uvarint32(), r.Uvarint32(), r.Uvarint32()
+	m := message{
+		id:       read16(r),
+		state:    MessageState(r.Byte()),
+		marks:    stored | decodeMarks(r.Byte()),
+		offset:   r.Uvarint(),
+		until:    r.Uvarint(),
+		due:      r.Uvarint(),
+		ttl:      r.Uvarint32(),
+		size:     r.Uvarint32(),
+		attempts: r.Uvarint32(),
+	}
 
 	if !m.isWellFormed() {
 		r.Fail()

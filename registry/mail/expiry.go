@@ -16,12 +16,13 @@ func (s *Store) unlistMessages(b *mailbox, slots ...uint32) {
 		s.unlistDead(b, slots)
 		return
 	}
+
 	s.removeFrom(&b.pending, slots...)
 	b.bytes -= s.bodyBytes(slots)
 	s.unlistBarriers(b, slots)
 	if len(b.nacked) > 0 {
-		fresh := func(slot uint32) bool { return s.at(slot).attempts == 0 }
-		s.removeFrom(&b.nacked, slices.DeleteFunc(slices.Clone(slots), fresh)...)
+		nacked := slices.DeleteFunc(slices.Clone(slots), func(slot uint32) bool { return s.at(slot).attempts == 0 })
+		s.removeFrom(&b.nacked, nacked...)
 	}
 }
 
@@ -33,12 +34,13 @@ func (r *mailroom) bodyBytes(slots []uint32) (bytes uint64) {
 	return bytes
 }
 
-// expireMessage ends a message or a dead letter whose time is over, or for which there is no
-// capacity. Each counts as one change.
+// expireMessage ends a message or a dead letter that is overdue, or for which there is no capacity.
+// Each call takes a revision.
 func (s *Store) expireMessage(slot uint32) {
 	b := s.boxes[s.at(slot).box]
 	s.core.NextRevision()
 	s.markMailboxChanged(b)
+
 	s.noteFailure(slot)
 	s.noteLostCopy(slot)
 	s.unlistMessages(b, slot)
@@ -50,8 +52,12 @@ func (s *Store) expireMessage(slot uint32) {
 func (s *Store) makeTombstone(b *mailbox, slot uint32, state MessageState) {
 	s.releaseMessage(b, slot)
 	s.changeMessage(slot, func(m *message) {
-		m.state, m.until, m.due, m.place = state, s.core.ClusterMS, s.core.Revision, 0
+		m.state = state
+		m.until = s.core.ClusterMS
+		m.due = s.core.Revision
+		m.place = 0
 	})
+
 	if state == MessageExpired {
 		s.insertInto(&b.lost, slot)
 	}
@@ -84,10 +90,12 @@ func (s *Store) trimTombstones(b *mailbox, steps int) {
 func (r *mailroom) queueTombstone(b *mailbox, slot uint32) {
 	b.tombstones++
 	if b.oldest == 0 {
-		b.oldest, b.newest = slot+1, slot+1
+		b.oldest = slot + 1
+		b.newest = slot + 1
 		r.aging.Add(b.local)
 		return
 	}
+
 	r.at(b.newest - 1).place = slot + 1
 	b.newest = slot + 1
 }
@@ -104,6 +112,7 @@ func (s *Store) forgetTombstone(b *mailbox) {
 	if b.unread != nil && !b.unread.isRecent(s.core.ClusterMS) {
 		s.setUnread(b, nil)
 	}
+
 	s.unqueueTombstone(b)
 	s.forgetMessage(b, slot)
 }
@@ -113,6 +122,7 @@ func (s *Store) forgetMessage(b *mailbox, slot uint32) {
 	m := s.at(slot)
 	s.core.Sum -= s.digest(slot)
 	s.unflushed.messageLost(s.bodyKey(slot), m)
+
 	s.ids.Remove(s.hash(b.local, m.id), slot)
 	delete(s.first, slot)
 	delete(s.receipts, slot)
@@ -127,6 +137,7 @@ func (s *Store) unqueueTombstone(b *mailbox) {
 		s.aging.Fix(b.local)
 		return
 	}
+
 	b.newest = 0
 	s.aging.Remove(b.local)
 	if b.isEmpty() {
@@ -135,36 +146,45 @@ func (s *Store) unqueueTombstone(b *mailbox) {
 }
 
 // expirySteps is how many messages one entry may expire, and how many tombstones and mailboxes
-// it may forget, in addition to twice those that it makes. The rest waits for the next
+// it may forget, in addition to twice the number that it creates. The rest waits for the next
 // entry.
 const expirySteps = 1000
 
-// DropRestedHolds lets mailboxes catch up. Then it expires messages, and forgets tombstones and mailboxes,
+// EndEntry lets mailboxes catch up. Then it expires messages, and forgets tombstones and mailboxes,
 // that exceed a limit at the cluster time of the entry.
 func (s *Store) EndEntry(uint64) {
 	s.catchUpMailboxes()
 	s.expireMail()
 	s.expireFailedOriginals()
+
 	forgotten := s.forgetTombstones()
 	s.forgetMailboxes(expirySteps + forgotten)
 	s.shrink()
-	s.entry.sent, s.entry.ended, s.entry.scanned = 0, 0, 0
+
+	s.entry.sent = 0
+	s.entry.ended = 0
+	s.entry.scanned = 0
 }
 
-// tombstoneSlack is how long a tombstone may stay beyond its time before an entry is proposed only to
+// tombstoneSlack is how long a tombstone may outlive Limits.TombstoneMS before an entry is proposed only to
 // remove it, in milliseconds.
 const tombstoneSlack = 1000
 
-// Overdue reports whether the time of a message, dead letter or tombstone is over, or mailboxes have
+// Overdue reports whether a message, dead letter or tombstone is past its deadline, or mailboxes have
 // to catch up.
 func (s *Store) Overdue(now uint64) bool {
-	if slot, some := s.deadlines.First(); some && s.at(slot).until <= now || s.CatchingUp() {
+	if slot, ok := s.deadlines.First(); ok && s.at(slot).until <= now {
 		return true
 	}
-	n, some := s.aging.First()
-	return some && now-s.oldestTombstoneEnd(n) > core.AddMS(s.limits.TombstoneMS, tombstoneSlack)
+	if s.CatchingUp() {
+		return true
+	}
+
+	n, ok := s.aging.First()
+	return ok && now-s.oldestTombstoneEnd(n) > core.AddMS(s.limits.TombstoneMS, tombstoneSlack)
 }
 
+// expireMail ends a bounded number of overdue messages and dead letters, the earliest first.
 func (s *Store) expireMail() {
 	for range expirySteps + 2*s.entry.sent {
 		slot, some := s.deadlines.First()
@@ -175,7 +195,7 @@ func (s *Store) expireMail() {
 	}
 }
 
-// endOverdue ends a message or a dead letter whose time is over, or makes a dead letter of the message.
+// endOverdue expires an overdue message or dead letter, or turns the message into a dead letter.
 func (s *Store) endOverdue(slot uint32) {
 	if s.at(slot).state == MessageDead || s.core.Rules < core.ReliableMailRules {
 		s.expireMessage(slot)
@@ -201,12 +221,19 @@ func (r *mailroom) hasSiblings(slot uint32) bool {
 	return !r.isForService(slot) && r.shares[r.contentKey(slot)].refs > 1
 }
 
+// forgetTombstones forgets a bounded number of tombstones that exceed a limit, the oldest first.
 func (s *Store) forgetTombstones() (forgotten int) {
 	for range expirySteps + 2*s.entry.ended {
-		n, some := s.aging.First()
-		if !some || s.core.ClusterMS-s.oldestTombstoneEnd(n) <= s.limits.TombstoneMS && !s.tooManyTombstones() {
+		n, ok := s.aging.First()
+		if !ok {
 			break
 		}
+
+		age := s.core.ClusterMS - s.oldestTombstoneEnd(n)
+		if age <= s.limits.TombstoneMS && !s.tooManyTombstones() {
+			break
+		}
+
 		s.forgetTombstone(s.boxes[n])
 		forgotten++
 	}
@@ -222,6 +249,7 @@ func (s *Store) tooManyTombstones() bool {
 // oldestTombstoneEnd returns when the message of a mailbox's oldest tombstone ended.
 func (r *mailroom) oldestTombstoneEnd(box uint32) uint64 { return r.at(r.boxes[box].oldest - 1).until }
 
+// forgetMailboxes forgets the idle mailboxes beyond Limits.Idle, but at most steps of them.
 func (s *Store) forgetMailboxes(steps int) {
 	keep := int(s.limits.Idle)
 	for ; steps > 0 && s.idle.Len() > keep; steps-- {

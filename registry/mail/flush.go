@@ -24,7 +24,11 @@ type lostRecord struct {
 }
 
 func newChanges() changes {
-	return changes{mailboxes: make(map[core.Identity]bool), bodies: make(map[BodyKey][]byte), reasons: make(map[BodyKey][]byte)}
+	return changes{
+		mailboxes: make(map[core.Identity]bool),
+		bodies:    make(map[BodyKey][]byte),
+		reasons:   make(map[BodyKey][]byte),
+	}
 }
 
 func (c *changes) mailboxChanged(b *mailbox) {
@@ -62,8 +66,8 @@ func (c *changes) keepBody(key BodyKey, value []byte) {
 	c.bytes += len(value) + record.Overhead
 }
 
-// dropBody deletes the body of a message that ended. A body that no Flush has passed on yet
-// is never written to the disk.
+// dropBody deletes the body of a message that ended. If the body has not been flushed yet, it
+// never reaches the disk.
 func (c *changes) dropBody(key BodyKey, flushed bool) {
 	if value, ok := c.bodies[key]; ok {
 		delete(c.bodies, key)
@@ -81,7 +85,7 @@ func (c *changes) messageLost(key BodyKey, m *message) {
 }
 
 func (c *changes) noteLost(kind record.Kind, key BodyKey) {
-	c.gone = append(c.gone, lostRecord{kind, key})
+	c.gone = append(c.gone, lostRecord{kind: kind, key: key})
 	c.bytes += record.Overhead
 }
 
@@ -97,12 +101,13 @@ func (c *changes) setReason(key BodyKey, value []byte, m *message) {
 	}
 }
 
-// keepReason keeps the reason of a nack. An empty one deletes the reason of the nack before.
+// keepReason keeps the reason of a nack. An empty one deletes the previous reason.
 func (s *Store) keepReason(slot uint32, reason string) {
 	if reason == "" {
 		s.forgetReason(slot)
 		return
 	}
+
 	m := s.at(slot)
 	s.unflushed.setReason(s.bodyKey(slot), append([]byte{record.Version}, reason...), m)
 	m.marks |= reasoned
@@ -117,59 +122,68 @@ func (s *Store) forgetReason(slot uint32) {
 
 // Flush writes the mailboxes and messages that changed.
 func (s *Store) Flush(w *record.Writer) {
-	m := &s.unflushed
-	for name, kept := range m.mailboxes {
-		s.putMailbox(w, name, kept)
+	c := &s.unflushed
+	for name, wasStored := range c.mailboxes {
+		s.putMailbox(w, name, wasStored)
 	}
-	for _, slot := range m.messages {
-		if int(slot) < s.slots() {
+	for _, slot := range c.messages {
+		if int(slot) < s.slots() { // the slab may have shrunk
 			s.putMessage(w, slot)
 		}
 	}
-	for key, value := range m.reasons {
+
+	for key, value := range c.reasons {
 		w.Put(record.KindReason, key[:], value)
 	}
-	for _, r := range m.gone {
+	for _, r := range c.gone {
 		w.Put(r.kind, keepKey(w, r.key), nil)
 	}
-	for name := range m.gaps {
+
+	for name := range c.gaps {
 		if g := s.gaps.find(name); g.To != 0 {
-			w.Put(record.KindMeta, appendGapKey(name), g.appendRecord(nil))
+			w.Put(record.KindMeta, encodeGapKey(name), g.appendRecord(nil))
 		} else {
-			w.Put(record.KindMeta, appendGapKey(name), nil)
+			w.Put(record.KindMeta, encodeGapKey(name), nil)
 		}
 	}
-	if m.floor {
+	if c.floor {
 		w.Put(record.KindMeta, []byte(floorKey), s.appendFloor(nil))
 	}
+
 	s.unflushed = newChanges()
 }
 
+// keepKey copies a key into the memory of the writer.
 func keepKey(w *record.Writer, key BodyKey) []byte {
 	return w.Keep(append(w.Buffer(), key[:]...))
 }
 
-func (s *Store) putMailbox(w *record.Writer, name core.Identity, kept bool) {
+// putMailbox writes a mailbox that changed, or deletes the record of one that was forgotten.
+func (s *Store) putMailbox(w *record.Writer, name core.Identity, wasStored bool) {
 	b := s.mailbox(name.NS, name.ID)
 	if b == nil {
-		if kept {
+		if wasStored {
 			w.Put(record.KindMailbox, appendMailboxKey(nil, name), nil)
 		}
 		return
 	}
+
 	b.marks = stored
 	w.Put(record.KindMailbox, appendMailboxKey(nil, name), b.appendRecord(nil))
 }
 
-// putMessage passes a message that changed, and its body if it is new.
+// putMessage writes a message that changed, and its body if it is new.
 func (s *Store) putMessage(w *record.Writer, slot uint32) {
 	m := s.at(slot)
 	if m.offset == 0 || m.marks&dirty == 0 {
 		return
 	}
+
 	m.marks = m.marks&^dirty | stored
 	key := keepKey(w, s.bodyKey(slot))
-	w.Put(record.KindMessage, key, w.Keep(s.appendRecord(w.Buffer(), slot)))
+	value := w.Keep(s.appendRecord(w.Buffer(), slot))
+	w.Put(record.KindMessage, key, value)
+
 	content := s.contentKey(slot)
 	if body, ok := s.unflushed.bodies[content]; ok {
 		w.Put(record.KindBody, keepKey(w, content), body)
@@ -177,13 +191,14 @@ func (s *Store) putMessage(w *record.Writer, slot uint32) {
 	}
 }
 
-// Unflushed returns the record of a body or a reason that no Flush has passed on yet. For a
+// Unflushed returns the record of a body or a reason that has not been flushed yet. For a
 // reason that was deleted it returns nil and true, although the persisted state may still have
 // one. The returned bytes never change.
 func (r *Reader) Unflushed(kind record.Kind, key []byte) (value []byte, known bool) {
 	if len(key) != len(BodyKey{}) {
 		return nil, false
 	}
+
 	switch kind {
 	case record.KindBody:
 		value, known = r.unflushed.bodies[BodyKey(key)]

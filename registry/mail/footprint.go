@@ -5,7 +5,7 @@ import "github.com/rollcall/rollcall/registry/core"
 // The footprints without bodies. TestUsageMatchesTheHeap in package registry checks them.
 var (
 	perMessage   = core.Footprint{Disk: 80, Memory: 110}
-	perCopy      = core.Footprint{Disk: 16, Memory: 16} // in addition
+	perCopy      = core.Footprint{Disk: 16, Memory: 16} // in addition to perMessage
 	perBody      = core.Footprint{Disk: 50}
 	perShare     = core.Footprint{Memory: 50}
 	perReceipt   = core.Footprint{Disk: 20, Memory: 80}
@@ -38,7 +38,7 @@ func (s *Store) TombstoneFootprint() core.Footprint {
 	)
 }
 
-// IdleFootprint returns the number of empty mailboxes, and the footprint of all that Limits.Idle limits.
+// IdleFootprint returns the number of empty mailboxes, and their footprint with the remembered gaps.
 func (s *Store) IdleFootprint() (count int, size core.Footprint) {
 	count = s.idle.Len()
 	return count, perMailbox.Times(count).Plus(perGap.Times(len(s.gaps.names)))
@@ -47,7 +47,7 @@ func (s *Store) IdleFootprint() (count int, size core.Footprint) {
 // HasTooManyIdle reports whether the next entry will forget empty mailboxes.
 func (s *Store) HasTooManyIdle() bool { return s.idle.Len() > int(s.limits.Idle) }
 
-// MessageFootprint returns the most that a message with a body of that size and so many copies adds.
+// MessageFootprint returns an upper bound for the footprint of a message and its copies. body is its size.
 func MessageFootprint(body, copies int) core.Footprint {
 	each := perMessage.Plus(perCopy)
 	return core.Footprint{Disk: uint64(body)}.Plus(perBody, perMailbox, each.Times(1+copies))

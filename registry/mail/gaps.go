@@ -1,6 +1,7 @@
 package mail
 
 import (
+	"bytes"
 	"encoding/binary"
 
 	"github.com/rollcall/rollcall/registry/core"
@@ -15,9 +16,16 @@ type Gap struct{ From, To uint64 }
 // including returns the smallest range that includes g and an offset.
 func (g Gap) including(offset uint64) Gap {
 	if g.To == 0 {
-		return Gap{offset, offset}
+		return Gap{From: offset, To: offset}
 	}
-	return Gap{min(g.From, offset), max(g.To, offset)}
+	return Gap{From: min(g.From, offset), To: max(g.To, offset)}
+}
+
+func readGap(r *record.Reader) Gap {
+	return Gap{
+		From: r.Uvarint(),
+		To:   r.Uvarint(),
+	}
 }
 
 // widenGap adds the offset of an expired message to the gap of its mailbox.
@@ -30,8 +38,7 @@ func (s *Store) widenGap(b *mailbox, offset uint64) {
 const gapsPerIdle = 10
 
 // forgottenGaps has the gaps of forgotten mailboxes, so that a reader learns of messages that
-// expired unread also when its mailbox was forgotten meanwhile. It is used from rules level 1
-// on.
+// expired unread even if its mailbox was forgotten meanwhile. It is empty below core.MailGapRules.
 type forgottenGaps struct {
 	list   []forgottenGap
 	unused []uint32          // free indexes of list
@@ -58,11 +65,13 @@ func (f *forgottenGaps) init() {
 func (f *forgottenGaps) add(g forgottenGap) {
 	n := uint32(len(f.list))
 	if last := len(f.unused) - 1; last >= 0 {
-		n, f.unused = f.unused[last], f.unused[:last]
+		n = f.unused[last]
+		f.unused = f.unused[:last]
 		f.list[n] = g
 	} else {
 		f.list = append(f.list, g)
 	}
+
 	f.names[g.name] = n
 	f.oldest.Add(n)
 }
@@ -83,7 +92,9 @@ func (f *forgottenGaps) remove(name uint64) {
 }
 
 func (g forgottenGap) digest() uint64 {
-	return digest.Mix(digest.Mix(digest.Mix(g.name, g.revision), g.From), g.To)
+	h := digest.Mix(g.name, g.revision)
+	h = digest.Mix(h, g.From)
+	return digest.Mix(h, g.To)
 }
 
 // keepGap remembers the gap of a mailbox that is about to be forgotten.
@@ -91,14 +102,19 @@ func (s *Store) keepGap(b *mailbox) {
 	if s.core.Rules < core.MailGapRules || b.forgotten.To == 0 {
 		return
 	}
+
 	g := forgottenGap{Gap: b.forgotten, name: b.name, revision: b.revision}
-	if other := s.takeGap(b.name); other.To != 0 { // it belongs to another id with the same hash
+	other := s.takeGap(b.name)
+	if other.To != 0 { // it belongs to another id with the same hash
 		g.Gap = g.including(other.From).including(other.To)
 	}
+
 	s.gaps.add(g)
 	s.core.Sum += g.digest()
 	s.unflushed.gapChanged(b.name)
-	for steps := 2; steps > 0 && len(s.gaps.names) > gapsPerIdle*int(s.limits.Idle); steps-- {
+
+	keep := gapsPerIdle * int(s.limits.Idle)
+	for steps := 2; steps > 0 && len(s.gaps.names) > keep; steps-- {
 		oldest, _ := s.gaps.oldest.First()
 		s.takeGap(s.gaps.list[oldest].name)
 	}
@@ -119,8 +135,12 @@ func (s *Store) takeGap(name uint64) Gap {
 // mailboxes. The name of the mailbox follows in eight bytes.
 const gapPrefix = "gap"
 
-func appendGapKey(name uint64) []byte {
+func encodeGapKey(name uint64) []byte {
 	return binary.BigEndian.AppendUint64([]byte(gapPrefix), name)
+}
+
+func isGapKey(key []byte) bool {
+	return len(key) == len(gapPrefix)+8 && bytes.HasPrefix(key, []byte(gapPrefix))
 }
 
 func (g forgottenGap) appendRecord(dst []byte) []byte {
@@ -129,14 +149,18 @@ func (g forgottenGap) appendRecord(dst []byte) []byte {
 }
 
 func (s *Store) loadGap(key []byte, r *record.Reader) error {
-	g := forgottenGap{name: binary.BigEndian.Uint64(key[len(gapPrefix):]), revision: r.Uvarint()}
-	g.Gap = Gap{r.Uvarint(), r.Uvarint()}
+	g := forgottenGap{
+		name:     binary.BigEndian.Uint64(key[len(gapPrefix):]),
+		revision: r.Uvarint(),
+		Gap:      readGap(r),
+	}
 	if err := r.Err(); err != nil {
 		return err
 	}
 	if g.From == 0 || g.From > g.To || s.gaps.find(g.name).To != 0 {
 		return record.ErrInconsistent
 	}
+
 	s.gaps.add(g)
 	return nil
 }

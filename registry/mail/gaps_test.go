@@ -17,7 +17,7 @@ func (emptyRegistry) OwnerMailLimit() uint64             { return NoOwnerLimit }
 
 // Two mailboxes whose identities have the same hash share one remembered gap. It is removed
 // completely, and the digest stays right.
-func TestGapsOfMailboxesWithTheSameHash(t *testing.T) {
+func TestMailboxesWithTheSameHashShareOneGap(t *testing.T) {
 	shared := &core.State{Rules: 1}
 	s := New(shared, emptyRegistry{}, emptyRegistry{})
 	s.SetLimits(Limits{Idle: 1, TombstoneMS: 60_000})
@@ -26,17 +26,22 @@ func TestGapsOfMailboxesWithTheSameHash(t *testing.T) {
 			t.Fatalf("send to %s: code %d", id, r.Code)
 		}
 	}
+
 	send("m")
 	send("n")
 	m, n := s.mailbox("ns", "m"), s.mailbox("ns", "n")
 	s.changeMailbox(n, func(n *mailbox) { n.name = m.name })
+
 	merged := false
 	for i := range 3 * gapsPerIdle {
 		shared.ClusterMS += 100_000
 		s.EndEntry(0)
-		merged = merged || s.mailbox("ns", "n") == nil && s.gaps.find(m.name).revision == n.revision
+		if s.mailbox("ns", "n") == nil && s.gaps.find(m.name).revision == n.revision {
+			merged = true
+		}
 		send(fmt.Sprint("other", i))
 	}
+
 	if err := Audit(s); err != nil || shared.Sum != s.Digest() {
 		t.Errorf("digest %x, a recount gives %x; audit: %v", shared.Sum, s.Digest(), err)
 	}

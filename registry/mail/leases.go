@@ -12,7 +12,7 @@ type Leases interface {
 	Find(ns, id string) (slot uint32, alive bool)
 	// ID returns the id of a lease.
 	ID(slot uint32) string
-	// Link returns where a lease keeps its Link. The Store updates it.
+	// Link returns where a lease keeps the link to its mailbox. The Store updates it.
 	Link(slot uint32) *lease.MailboxLink
 	// DeviceOwner returns the owner of a lease that is a device, and otherwise "".
 	DeviceOwner(slot uint32) string
@@ -34,11 +34,11 @@ type Leases interface {
 	// AppendDevices appends the devices of an owner, oldest first.
 	AppendDevices(slots []uint32, ns, owner string) []uint32
 	// Members returns the leases that receive a sender's message to a service, in the same order on
-	// every replica, and how many leases it has looked at. ok is false if there are too many.
+	// every replica, and how many leases it has scanned. ok is false if there are too many.
 	Members(ns, service, sender string) (slots []uint32, scanned int, ok bool)
 }
 
-// LinkFor returns the Link for a new lease of an id.
+// LinkFor returns the mailbox link for a new lease of an id.
 func (s *Store) LinkFor(ns, id string) lease.MailboxLink {
 	if b := s.mailbox(ns, id); b != nil {
 		return lease.MailboxLink(b.local + 1)
@@ -46,7 +46,7 @@ func (s *Store) LinkFor(ns, id string) lease.MailboxLink {
 	return 0
 }
 
-// Pending returns the number of pending messages for a lease. Every heartbeat comes here.
+// Pending returns the number of pending messages for a lease. It is called for every heartbeat.
 func (s *Store) Pending(link lease.MailboxLink) uint32 {
 	if link == 0 {
 		return 0

@@ -7,7 +7,7 @@ import (
 )
 
 // Limits limits mailboxes and how long ended messages are remembered. Ages are in
-// cluster time. A field that is 0 takes the default, which stands beside it.
+// cluster time. A field that is 0 takes the default that its comment names.
 type Limits struct {
 	Messages    uint32 // pending messages and retained dead letters of one mailbox; 10,000
 	Bytes       uint64 // bodies of these messages; 16 MiB
@@ -21,9 +21,14 @@ type Limits struct {
 }
 
 var defaultLimits = Limits{
-	Messages: 10_000, Bytes: 16 << 20, TotalBytes: 4 << 30,
-	Tombstones: 10_000, TombstoneMS: 24 * 60 * 60 * 1000,
-	Dead: 1000, DeadMS: 7 * 24 * 60 * 60 * 1000, Idle: 100_000,
+	Messages:    10_000,
+	Bytes:       16 << 20,
+	TotalBytes:  4 << 30,
+	Tombstones:  10_000,
+	TombstoneMS: 24 * 60 * 60 * 1000,
+	Dead:        1000,
+	DeadMS:      7 * 24 * 60 * 60 * 1000,
+	Idle:        100_000,
 }
 
 // WithDefaults returns l with the defaults in place.
@@ -62,16 +67,15 @@ type Quotas interface {
 	OwnerMailLimit() uint64
 }
 
-// What a message, and a mailbox with messages, counts for Limits.TotalBytes in addition
-// to bodies. It is about the memory that they take.
+// A message, and a mailbox with messages, count against Limits.TotalBytes with these bytes in
+// addition to the bodies. They approximate the memory that each takes.
 const (
 	messageOverhead = 128
 	mailboxOverhead = 384
 )
 
 // tombstoneShare is the part of Limits.TotalBytes that the tombstones of all
-// mailboxes may take in memory: an eighth. Beyond that the oldest are forgotten
-// before their time.
+// mailboxes may take in memory: an eighth. Beyond that the oldest are forgotten early.
 const tombstoneShare = 8
 
 // tombstones returns the number of tombstones in all mailboxes. These are the messages that
@@ -111,7 +115,8 @@ func (r *mailroom) uncountBody(slot uint32) {
 	m := r.at(slot)
 	ns := r.boxes[m.box].NS
 	r.bodies -= uint64(m.size)
-	if r.used[ns] -= uint64(m.size) + messageOverhead; r.used[ns] == 0 {
+	r.used[ns] -= uint64(m.size) + messageOverhead
+	if r.used[ns] == 0 {
 		delete(r.used, ns)
 	}
 }
@@ -137,7 +142,9 @@ func (s *Store) checkCapacity(ns string, d demand, freed uint64) core.Code {
 	if s.core.Rules < core.MailWeightRules {
 		d.mailboxes = 0
 	}
-	switch quota := s.quotas.MailQuota(); {
+
+	quota := s.quotas.MailQuota()
+	switch {
 	case s.usedBytes()-freed+d.bytes+d.mailboxes > s.limits.TotalBytes:
 		return core.MailboxFull
 	case quota != 0 && s.used[ns]-freed+d.bytes > quota:

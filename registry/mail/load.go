@@ -1,9 +1,7 @@
 package mail
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/binary"
 	"fmt"
 	"slices"
 
@@ -12,7 +10,7 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// loading is what a load of mailboxes needs until all records are there.
+// loading is the temporary state of a load. Loaded discards it.
 type loading struct {
 	numbers map[uint64]*loadedMailbox
 	bodies  tally // the bodies in the persisted state
@@ -35,7 +33,7 @@ type tally struct {
 
 func (t *tally) add(key BodyKey) {
 	t.count++
-	t.sum += digest.Mix(binary.BigEndian.Uint64(key[:8]), binary.BigEndian.Uint64(key[8:]))
+	t.sum += digest.Mix(key.number(), key.offset())
 }
 
 // LoadMeta reads what AppendMeta has appended.
@@ -47,7 +45,8 @@ func (s *Store) LoadMeta(r *record.Reader) {
 
 // Load adds a record of mail. Bodies and reasons are only counted, since they stay on the disk.
 func (s *Store) Load(kind record.Kind, key []byte, r record.Reader) (bool, error) {
-	switch isBodyKey := len(key) == len(BodyKey{}); {
+	isBodyKey := len(key) == len(BodyKey{})
+	switch {
 	case kind == record.KindMailbox:
 		return true, s.loadMailbox(key, &r)
 	case kind == record.KindMessage && isBodyKey:
@@ -60,7 +59,7 @@ func (s *Store) Load(kind record.Kind, key []byte, r record.Reader) (bool, error
 		return true, nil
 	case kind == record.KindMeta && string(key) == floorKey:
 		return true, s.loadFloor(&r)
-	case kind == record.KindMeta && len(key) == len(gapPrefix)+8 && bytes.HasPrefix(key, []byte(gapPrefix)):
+	case kind == record.KindMeta && isGapKey(key):
 		return true, s.loadGap(key, &r)
 	}
 	return false, nil
@@ -77,6 +76,7 @@ func (s *Store) mailboxOfNumber(number uint64) *loadedMailbox {
 	if m.numbers == nil {
 		m.numbers = make(map[uint64]*loadedMailbox)
 	}
+
 	l := m.numbers[number]
 	if l == nil {
 		l = &loadedMailbox{box: new(mailbox)}
@@ -87,31 +87,36 @@ func (s *Store) mailboxOfNumber(number uint64) *loadedMailbox {
 }
 
 func (s *Store) loadMailbox(key []byte, r *record.Reader) error {
-	name := record.NewReader(key)
-	who := core.Identity{NS: name.Text()}
-	who.ID = string(name.Rest())
-	v := readMailbox(r)
-	if err := r.Err(); err != nil || name.Failed() {
+	keyReader := record.NewReader(key)
+	identity := core.Identity{NS: keyReader.Text()}
+	identity.ID = string(keyReader.Rest())
+	b := readMailbox(r)
+	if r.Err() != nil || keyReader.Failed() {
 		return record.ErrMalformed
 	}
-	l := s.mailboxOfNumber(v.number)
+
+	l := s.mailboxOfNumber(b.number)
 	if l.named {
-		return fmt.Errorf("two mailboxes have the number %d: %w", v.number, record.ErrInconsistent)
+		return fmt.Errorf("two mailboxes have the number %d: %w", b.number, record.ErrInconsistent)
 	}
 	l.named = true
-	v.Identity, v.name, v.local = who, hashName(who), l.box.local
-	*l.box = v
-	s.names[who] = v.local
+
+	b.Identity = identity
+	b.name = hashName(identity)
+	b.local = l.box.local
+	*l.box = b
+	s.names[identity] = b.local
 	return nil
 }
 
 func (s *Store) loadMessage(key BodyKey, r *record.Reader) error {
 	m := readMessage(r)
-	number, first := binary.BigEndian.Uint64(key[:8]), binary.BigEndian.Uint64(key[8:])
+	first := key.offset()
 	if r.Failed() || m.offset == 0 || first == 0 {
 		return record.ErrMalformed
 	}
-	l := s.mailboxOfNumber(number)
+
+	l := s.mailboxOfNumber(key.number())
 	slot := s.takeSlot()
 	m.box = l.box.local
 	if m.offset != first {
@@ -120,6 +125,7 @@ func (s *Store) loadMessage(key BodyKey, r *record.Reader) error {
 	}
 	*s.at(slot) = m
 	l.slots = append(l.slots, slot)
+
 	if m.marks&retained != 0 {
 		s.failedAt[slot] = r.Uvarint()
 	}
@@ -136,25 +142,32 @@ func (s *Store) Loaded() error {
 			return fmt.Errorf("mailbox number %d: %w", number, err)
 		}
 	}
+
 	if len(s.names) != len(s.loading.numbers) {
 		return fmt.Errorf("two mailboxes have the same id: %w", record.ErrInconsistent)
 	}
 	if s.bodyKeys() != s.loading.bodies || s.reasonKeys() != s.loading.reasons {
 		return fmt.Errorf("the stored bodies or nack reasons do not match the messages: %w", record.ErrInconsistent)
 	}
+
 	s.loading = loading{}
 	return nil
 }
 
+// settleMailbox checks a loaded mailbox, and builds its lists and indexes.
 func (s *Store) settleMailbox(number uint64, l *loadedMailbox) error {
 	b := l.box
-	if !l.named || number == 0 || number > b.revision || b.revision > s.core.Revision || b.forgotten.To > b.last || max(b.stale, b.heldUpTo) > b.last {
+	revisionsAgree := number != 0 && number <= b.revision && b.revision <= s.core.Revision
+	offsetsAgree := max(b.forgotten.To, b.stale, b.heldUpTo) <= b.last
+	if !l.named || !revisionsAgree || !offsetsAgree {
 		return record.ErrInconsistent
 	}
+
 	slices.SortFunc(l.slots, func(a, b uint32) int { return cmp.Compare(s.at(a).offset, s.at(b).offset) })
 	var tombstones []uint32
 	for i, slot := range l.slots {
-		if i > 0 && s.at(l.slots[i-1]).offset == s.at(slot).offset || !s.settleMessage(b, slot) {
+		repeatsOffset := i > 0 && s.at(l.slots[i-1]).offset == s.at(slot).offset
+		if repeatsOffset || !s.settleMessage(b, slot) {
 			return fmt.Errorf("message at offset %d: %w", s.at(slot).offset, record.ErrInconsistent)
 		}
 		if m := s.at(slot); m.state == MessageAcked || m.state == MessageExpired {
@@ -163,6 +176,7 @@ func (s *Store) settleMailbox(number uint64, l *loadedMailbox) error {
 	}
 	l.slots = nil // the lists of the mailbox replace it
 	s.settleTombstones(b, tombstones)
+
 	s.recordOccupied(b)
 	s.noteHome(b)
 	s.linkLease(b)
@@ -179,9 +193,11 @@ func (s *Store) settleMailbox(number uint64, l *loadedMailbox) error {
 // tombstones. It returns false if the message contradicts other records.
 func (s *Store) settleMessage(b *mailbox, slot uint32) bool {
 	m := s.at(slot)
-	if _, twice := s.find(b, m.id); twice || m.offset > b.last || s.firstOffset(slot) > m.offset {
+	_, isDuplicate := s.find(b, m.id)
+	if isDuplicate || m.offset > b.last || s.firstOffset(slot) > m.offset {
 		return false
 	}
+
 	s.ids.Insert(s.hash(b.local, m.id), slot)
 	switch m.state {
 	case MessagePending:
@@ -199,6 +215,7 @@ func (s *Store) settleMessage(b *mailbox, slot uint32) bool {
 	return true
 }
 
+// settleLive adds a loaded pending message or dead letter to the counts and the deadlines.
 func (s *Store) settleLive(slot uint32) {
 	s.settleSender(slot)
 	s.countBody(slot)
@@ -221,7 +238,8 @@ func (s *Store) settleTombstones(b *mailbox, slots []uint32) {
 // bodyKeys returns the tally of the bodies that the persisted state must have.
 func (r *mailroom) bodyKeys() (t tally) {
 	r.each(func(slot uint32, m *message) {
-		if (m.state == MessagePending || m.state == MessageDead) && m.marks&(copied|original) == 0 {
+		hasBody := m.state == MessagePending || m.state == MessageDead
+		if hasBody && m.marks&(copied|original) == 0 {
 			t.add(r.bodyKey(slot))
 		}
 	})
@@ -241,7 +259,7 @@ func (r *mailroom) reasonKeys() (t tally) {
 	return t
 }
 
-// Restored makes every mailbox continue above all offsets that were ever given.
+// Restored makes every mailbox continue above all offsets that were ever assigned.
 func (s *Store) Restored() {
 	for _, b := range s.boxes {
 		if b != nil {

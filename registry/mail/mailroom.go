@@ -12,7 +12,7 @@ import (
 
 // mailroom has all mailboxes and messages in memory, and their indexes. Its methods leave the digest
 // and the persisted state to the Store. Each mailbox has a local number, which is its index in boxes.
-// It differs between nodes and is no part of the replicated state.
+// It differs between nodes and is not part of the replicated state.
 type mailroom struct {
 	messages
 	sharing
@@ -40,43 +40,53 @@ type mailroom struct {
 	expired    uint64 // see Totals.Expired
 }
 
-// recordOccupied updates whether a mailbox has pending messages or dead letters. Call it
-// after each change of these.
-func (r *mailroom) recordOccupied(b *mailbox) {
-	if occupied := len(b.pending)+len(b.dead) > 0; occupied != b.occupied {
-		b.occupied = occupied
-		if occupied {
-			r.occupied++
-		} else {
-			r.occupied--
-		}
-	}
-}
-
 func (r *mailroom) init() {
-	r.names, r.first = make(map[core.Identity]uint32), make(map[uint32]uint64)
+	r.names = make(map[core.Identity]uint32)
+	r.first = make(map[uint32]uint64)
 	r.failedAt = make(map[uint32]uint64)
 	r.used = make(map[string]uint64)
+
 	r.messages.init()
 	r.initShrinker()
 	r.gaps.init()
 	r.sharing.init()
 	r.senders.init(&r.messages)
+
 	r.seed = maphash.String(maphash.MakeSeed(), "")
 	r.ids.Hash = func(slot uint32) uint64 { return r.hash(r.at(slot).box, r.at(slot).id) }
 	r.deadlines = slotset.NewHeap(r.expiresSooner, func(slot uint32) *uint32 { return &r.at(slot).place })
-	byNumber := func(n uint32) *uint32 { return &r.boxes[n].place }
-	r.aging = slotset.NewHeap(r.hasOlderTombstone, byNumber)
-	r.idle = slotset.NewHeap(func(a, b uint32) bool { return r.boxes[a].revision < r.boxes[b].revision }, byNumber)
+
+	// No mailbox is both aging and idle, so these two heaps share its field.
+	place := func(n uint32) *uint32 { return &r.boxes[n].place }
+	r.aging = slotset.NewHeap(r.hasOlderTombstone, place)
+	r.idle = slotset.NewHeap(func(a, b uint32) bool { return r.boxes[a].revision < r.boxes[b].revision }, place)
 	r.behind = slotset.NewHeap(
 		func(a, b uint32) bool { return r.boxes[a].number < r.boxes[b].number },
 		func(n uint32) *uint32 { return &r.boxes[n].turn },
 	)
 }
 
+// recordOccupied updates whether a mailbox has pending messages or dead letters. Call it
+// after each change of these.
+func (r *mailroom) recordOccupied(b *mailbox) {
+	occupied := len(b.pending)+len(b.dead) > 0
+	if occupied == b.occupied {
+		return
+	}
+
+	b.occupied = occupied
+	if occupied {
+		r.occupied++
+	} else {
+		r.occupied--
+	}
+}
+
+// hash returns the hash of a message in mailroom.ids. box is the local number of its mailbox.
 func (r *mailroom) hash(box uint32, id MessageID) uint64 {
 	h := digest.Mix(r.seed, uint64(box))
-	return digest.Mix(digest.Mix(h, binary.LittleEndian.Uint64(id[:])), binary.LittleEndian.Uint64(id[8:]))
+	h = digest.Mix(h, binary.LittleEndian.Uint64(id[:]))
+	return digest.Mix(h, binary.LittleEndian.Uint64(id[8:]))
 }
 
 // byUntil orders pending messages and dead letters by when they expire.
@@ -141,6 +151,7 @@ func (r *mailroom) assignNumber(b *mailbox) {
 		r.boxes[b.local] = b
 		return
 	}
+
 	b.local = uint32(len(r.boxes))
 	r.boxes = append(r.boxes, b)
 }

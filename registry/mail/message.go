@@ -22,6 +22,11 @@ const (
 	MessageExpired
 )
 
+var messageStateNames = [...]string{"", "pending", "dead", "acked", "expired"}
+
+// String returns the name of the state, such as "pending".
+func (s MessageState) String() string { return core.NameOf(messageStateNames[:], s) }
+
 // message is a message in memory. It has 64 bytes and no pointer, so that a million messages
 // cost the garbage collector nothing. Its body is in the persisted state only. Times are
 // cluster times, in milliseconds.
@@ -58,8 +63,8 @@ const (
 	blocking // it has failed, and readers see no later message
 )
 
-// sequence is a list of messages of one mailbox, sorted by offset. To remove a message moves
-// those behind it, which are four bytes each.
+// sequence is a list of messages of one mailbox, sorted by offset. Removing a message moves
+// the later ones, which take four bytes each.
 type sequence []uint32
 
 // indexAfter returns the index of the first message in q with a greater offset.
@@ -77,6 +82,7 @@ func (r *mailroom) removeFrom(q *sequence, slots ...uint32) {
 	if len(slots) == 0 {
 		return
 	}
+
 	list := *q
 	to := r.indexAfter(list, r.at(slots[0]).offset-1)
 	for from := to; from < len(list); from++ {
@@ -93,7 +99,3 @@ func (r *mailroom) removeFrom(q *sequence, slots ...uint32) {
 	}
 	*q = slotset.Fitted(list[:to])
 }
-
-var messageStateNames = [...]string{"", "pending", "dead", "acked", "expired"}
-
-func (s MessageState) String() string { return core.NameOf(messageStateNames[:], s) }

@@ -39,9 +39,10 @@ func (s *Store) noteLostCopy(slot uint32) {
 	if m.marks&copied == 0 || m.state != MessagePending || s.isStale(slot) {
 		return
 	}
-	key := s.sources.get(slot)
-	home, known := s.homes[binary.BigEndian.Uint64(key[:8])]
-	if service, ok := strings.CutPrefix(home, serviceMailbox); ok || !known {
+
+	home, known := s.homes[s.sources.get(slot).number()]
+	service, isService := strings.CutPrefix(home, serviceMailbox)
+	if isService || !known {
 		s.noteMiss(s.boxes[m.box], service)
 	}
 }
@@ -51,28 +52,32 @@ func (s *Store) noteMiss(b *mailbox, service string) {
 	if b == nil || s.core.Rules < core.MissRules {
 		return
 	}
+
 	s.changeMailbox(b, func(b *mailbox) {
 		b.misses = slices.DeleteFunc(b.misses, func(m Miss) bool { return m.Service == service })
 		if len(b.misses) == maxMisses {
 			b.misses = slices.Delete(b.misses, 0, 1)
 			b.misses[0].Service = ""
 		}
-		b.misses = append(b.misses, Miss{service, s.core.Revision})
+		b.misses = append(b.misses, Miss{Service: service, Revision: s.core.Revision})
 	})
 	s.notifyReaders(b)
 }
 
 func appendMisses(dst []byte, misses []Miss) []byte {
 	for _, m := range misses {
-		dst = binary.AppendUvarint(record.AppendString(dst, m.Service), m.Revision)
+		dst = record.AppendString(dst, m.Service)
+		dst = binary.AppendUvarint(dst, m.Revision)
 	}
 	return dst
 }
 
-// readMisses reads to the end of the record.
+// readMisses reads at least one miss, and then up to maxMisses or the end of the record.
 func readMisses(r *record.Reader) (misses []Miss) {
-	for len(misses) == 0 || r.Len() > 0 && len(misses) < maxMisses {
+	for {
 		misses = append(misses, Miss{Service: r.Text(), Revision: r.Uvarint()})
+		if r.Len() == 0 || len(misses) == maxMisses {
+			return misses
+		}
 	}
-	return misses
 }

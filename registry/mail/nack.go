@@ -17,12 +17,12 @@ const (
 // peopleAttempts is the default of Limits.MaxAttempts for people and rooms.
 const peopleAttempts = 5
 
-// Failure is what a reader says about the messages that it nacks.
+// Failure has the options of a nack.
 type Failure struct {
-	Attempt   uint32 // unless it is 0, only the messages change whose next nack has this number
+	Attempt   uint32 // unless it is 0, the nack skips messages whose next nack has another number
 	Reason    string
-	GiveUp    bool // they become dead letters at once
-	Unordered bool // they hold back no later message, unless they are strict
+	GiveUp    bool // the messages become dead letters at once
+	Unordered bool // the messages hold back no later one, unless they are strict
 }
 
 // Nack postpones pending messages, or makes dead letters of them.
@@ -32,10 +32,13 @@ func (s *Store) Nack(ns, id string, messages []MessageID, f Failure) Result {
 	if !known {
 		return s.result(core.NoMessage)
 	}
+	slots = s.withoutRepeats(s.sortByOffset(slots), f.Attempt)
+
 	r := s.result(core.OK)
-	if slots = s.withoutRepeats(s.sortByOffset(slots), f.Attempt); len(slots) > 0 {
+	if len(slots) > 0 {
 		r.Revision = s.core.NextRevision()
-		r.Nacked, r.Dead = len(slots), s.countNacks(b, slots, f)
+		r.Nacked = len(slots)
+		r.Dead = s.countNacks(b, slots, f)
 	}
 	if b != nil {
 		r.Pending = len(b.pending)
@@ -56,7 +59,7 @@ func (r *mailroom) withoutRepeats(slots []uint32, attempt uint32) []uint32 {
 // them became dead letters.
 func (s *Store) countNacks(b *mailbox, slots []uint32, f Failure) (died int) {
 	s.markMailboxChanged(b)
-	who := s.readerOf(b)
+	kind := s.readerOf(b)
 
 	var dead []uint32
 	for _, slot := range slots {
@@ -65,7 +68,7 @@ func (s *Store) countNacks(b *mailbox, slots []uint32, f Failure) (died int) {
 		s.postponeMessage(b, slot)
 
 		isFirst := m.attempts == 1 || m.marks&retained == 0
-		if isFirst && m.isForProgram(who) {
+		if isFirst && m.isForProgram(kind) {
 			s.retain(slot)
 		}
 

@@ -12,7 +12,7 @@ import (
 const (
 	// NoOwnerLimit turns the limit off.
 	NoOwnerLimit = math.MaxUint64
-	// CopyGraceMS is how long after a send no other send drops its copies, in cluster time.
+	// CopyGraceMS is how long the copies of a message are safe from being dropped by later sends, in cluster time.
 	CopyGraceMS = 30_000
 )
 
@@ -20,15 +20,19 @@ const (
 // the code of a refusal. measure returns their demand. After Busy, the next attempt continues where
 // this one stopped.
 func (s *Store) admitMail(ns, sender string, size, originals, copies int, measure func() demand) core.Code {
-	isOwner, a := strings.HasPrefix(sender, SenderOwner), s.senders.find(ns, sender)
+	isOwner := strings.HasPrefix(sender, SenderOwner)
+	a := s.senders.find(ns, sender)
 	if !isOwner || a == nil {
 		a = new(account) // nothing to drop
 	}
+
+	// Refuse the mail that would not fit even if all copies were dropped.
 	d := measure()
 	if code := s.checkCapacity(ns, d, a.copyBytes()); code != core.OK {
 		return code
 	}
-	limit, each := s.quotas.OwnerMailLimit(), uint64(size)+ChargeOverhead
+	limit := s.quotas.OwnerMailLimit()
+	each := uint64(size) + ChargeOverhead
 	need := each * uint64(originals+copies)
 	switch {
 	case !s.quotas.AdmitsNamespace(ns):
@@ -40,17 +44,19 @@ func (s *Store) admitMail(ns, sender string, size, originals, copies int, measur
 	case a.kept+need > limit:
 		return core.OwnerMailTooLarge
 	}
+
 	refusal := func() core.Code {
 		if a.bytes+need > limit {
 			return core.OwnerMailFull
 		}
 		return s.checkCapacity(ns, d, 0)
 	}
-	// A drop that empties a recipient's mailbox raises the demand. Measuring after each would be quadratic.
-	for ; refusal() != core.OK; d = measure() {
+	for refusal() != core.OK {
 		if code := s.dropCopies(a, refusal); code != core.OK {
 			return code
 		}
+		// A drop that empties a recipient's mailbox raises the demand. Measuring after each would be quadratic.
+		d = measure()
 	}
 	return core.OK
 }
@@ -71,21 +77,28 @@ func (s *Store) dropCopies(a *account, refusal func() core.Code) core.Code {
 	return core.OK
 }
 
-// isInGrace reports whether a copy is pending since a send within CopyGraceMS.
+// isInGrace reports whether a pending copy was sent within CopyGraceMS, and was not requeued since.
 func (s *Store) isInGrace(m *message) bool {
-	return m.state == MessagePending && m.marks&moved == 0 && core.AddMS(m.until-uint64(m.ttl), CopyGraceMS) > s.core.ClusterMS
+	if m.state != MessagePending || m.marks&moved != 0 {
+		return false
+	}
+
+	sentAt := m.until - uint64(m.ttl)
+	return core.AddMS(sentAt, CopyGraceMS) > s.core.ClusterMS
 }
 
 // makeSpaceForCopy drops copies so that a new device's copy of an original does not take the sender
 // beyond the limit, or further beyond it. Nobody could retry that copy, so no grace applies. Copies
 // that are newer than the revision began stay: the device has just got them, and under a lowered limit
-// each would push out the one before.
+// each would push out the previous one.
 func (s *Store) makeSpaceForCopy(of uint32, began uint64) {
 	a := s.senders.of(of)
 	if !a.isTicket() {
 		return
 	}
-	limit, need := max(s.quotas.OwnerMailLimit(), a.bytes), s.at(of).charge()
+
+	limit := max(s.quotas.OwnerMailLimit(), a.bytes)
+	need := s.at(of).charge()
 	for a.bytes+need > limit && a.bytes > a.kept {
 		oldest, _ := a.queue.First()
 		if s.senders.at(oldest).revision > began {
@@ -125,6 +138,7 @@ func (l *backlogs) admit(lease uint32, size int) bool {
 	if !byTicket {
 		return true
 	}
+
 	held, known := l.held[owner]
 	if !known {
 		l.devices = s.leases.AppendDevices(l.devices[:0], l.ns, owner)
@@ -133,6 +147,7 @@ func (l *backlogs) admit(lease uint32, size int) bool {
 			held += s.mailboxOf(device).charge()
 		}
 	}
+
 	fits := held < l.limit
 	if fits {
 		held += uint64(size) + ChargeOverhead

@@ -1,28 +1,27 @@
 package mail
 
 import (
-	"encoding/binary"
 	"strings"
 
 	"github.com/rollcall/rollcall/registry/core"
 )
 
-// Two sets of rules say what a failure does. Mail for programs and devices is retried until its time is
-// over, holds back later messages, and stays as a dead letter. Mail for people and rooms gets a few
+// Two sets of rules say what a failure does. Mail for programs and devices is retried until its TTL
+// ends, holds back later messages, and stays as a dead letter. Mail for people and rooms gets a few
 // attempts and holds back nothing, so that one bad message cannot freeze a tab. This file tells them apart.
 
-// reader says who reads a mailbox.
-type reader uint8
+// readerKind says whether a program or a person reads a mailbox.
+type readerKind uint8
 
 const (
-	unknownReader reader = iota // the id has no lease, and its last one was not personal or is forgotten
+	unknownReader readerKind = iota // the id has no lease, and its last one was not personal or is forgotten
 	programReader
 	personReader
 )
 
-// readerOf returns the reader of an id's mailbox. Below the level Reliable, all mail follows the
-// rules for people.
-func (r *Reader) readerOf(b *mailbox) reader {
+// readerOf returns the kind of reader that a mailbox has. Below core.ReliableMailRules, all mail
+// follows the rules for people.
+func (r *Reader) readerOf(b *mailbox) readerKind {
 	if r.core.Rules < core.ReliableMailRules {
 		return personReader
 	}
@@ -45,22 +44,22 @@ func (r *Reader) readerOf(b *mailbox) reader {
 }
 
 // isForProgram reports whether a message follows the rules for programs and devices.
-func (m *message) isForProgram(r reader) bool {
+func (m *message) isForProgram(kind readerKind) bool {
 	switch {
 	case m.marks&retained != 0:
 		return true
 	case m.marks&personal == 0:
-		return r != personReader
+		return kind != personReader
 	case m.marks&copied != 0: // a device can be a member of a room
 		return false
 	}
-	return r == programReader // a program has taken the id since the send
+	return kind == programReader // a program has taken the id since the send
 }
 
 // isOrdered reports whether a nack of a pending message holds back the later ones. A visitor must
-// not be able to block a mailbox, and a message to a service is no part of one reader's sequence.
-func (r *mailroom) isOrdered(slot uint32, who reader) bool {
-	return r.at(slot).isForProgram(who) && !r.senders.of(slot).isTicket() && !r.isForService(slot)
+// not be able to block a mailbox, and a message to a service is not part of one reader's sequence.
+func (r *mailroom) isOrdered(slot uint32, kind readerKind) bool {
+	return r.at(slot).isForProgram(kind) && !r.senders.of(slot).isTicket() && !r.isForService(slot)
 }
 
 // isForService reports whether a message is a copy that is not known to be for an owner.
@@ -70,8 +69,8 @@ func (r *mailroom) isForService(slot uint32) bool {
 
 // ownerOfCopy returns the owner to whom the original of a copy was sent, or "".
 func (r *mailroom) ownerOfCopy(slot uint32) string {
-	key := r.sources.get(slot)
-	owner, isOwner := strings.CutPrefix(r.homes[binary.BigEndian.Uint64(key[:8])], ownerMailbox)
+	home := r.homes[r.sources.get(slot).number()]
+	owner, isOwner := strings.CutPrefix(home, ownerMailbox)
 	if !isOwner {
 		return ""
 	}
@@ -86,7 +85,7 @@ func (s *Store) personalMarks(isPersonal bool) mark {
 	return 0
 }
 
-// retain puts a failed message under the rules for programs for good, and notes the time.
+// retain puts a failed message under the rules for programs permanently, and notes the time.
 func (s *Store) retain(slot uint32) {
 	s.changeMessage(slot, func(m *message) {
 		s.senders.retain(slot, m)

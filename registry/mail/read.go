@@ -14,7 +14,7 @@ type Message struct {
 	Attempts uint32  // nacks
 	Size     uint32  // bytes of the body
 	Key      BodyKey // of the body
-	CopyKey  BodyKey // of a copy, whose Key is that of its original: the key of its own records
+	CopyKey  BodyKey // of a copy's own records; its Key names the body of its original
 	Strict   bool    // see Post.Strict
 
 	// Only lists of pending messages have these.
@@ -23,21 +23,28 @@ type Message struct {
 	ExpiresInMS uint64 // the time that it has left
 }
 
+// IsBarrier reports whether readers see no later message while this one is pending.
+func (m *Message) IsBarrier() bool { return m.Strict || m.Blocking }
+
+// ReasonKey returns the key of the reason of the last nack. It is Key, except for the copies that a
+// Deliver makes.
+func (m *Message) ReasonKey() BodyKey { return cmp.Or(m.CopyKey, m.Key) }
+
 // Mailbox has the counts of a mailbox.
 type Mailbox struct {
 	Pending, Dead, Tombstones int
 	Bytes, DeadBytes          uint64   // bodies of pending messages, and of dead letters
 	Oldest                    *Message // the oldest pending message, or nil
 	OldestAgeMS               uint64   // its age in cluster time
-	Last                      uint64   // the last offset that was given
+	Last                      uint64   // the last offset that was assigned
 	Revision                  uint64   // of the last change; 0 for a mailbox that was never used
 }
 
 // Page is a part of a mailbox, in the order of the offsets.
 type Page struct {
 	Messages []Message
-	Next     uint64 // the highest offset in Messages, or that of the request if it is higher
-	Gap      *Gap   // messages after the offset of the request that expired, or nil
+	Next     uint64 // the highest offset in Messages, or the requested offset if that is higher
+	Gap      *Gap   // expired messages after the requested offset, or nil
 	// DueMS is the time until the next nacked message that was left out is due, in
 	// milliseconds; 0 if none was left out.
 	DueMS uint64
@@ -50,9 +57,15 @@ func (r *Reader) Mailbox(ns, id string, now uint64) Mailbox {
 	if b == nil {
 		return Mailbox{}
 	}
+
 	v := Mailbox{
-		Pending: len(b.pending), Dead: len(b.dead), Tombstones: b.tombstones,
-		Bytes: b.bytes, DeadBytes: b.deadBytes, Last: b.last, Revision: b.revision,
+		Pending:    len(b.pending),
+		Dead:       len(b.dead),
+		Tombstones: b.tombstones,
+		Bytes:      b.bytes,
+		DeadBytes:  b.deadBytes,
+		Last:       b.last,
+		Revision:   b.revision,
 	}
 	if len(b.pending) > 0 {
 		v.Oldest = new(r.describe(b.pending[0]))
@@ -66,11 +79,13 @@ func (r *mailroom) oldestAge(b *mailbox, now uint64) uint64 {
 	if len(b.pending) == 0 {
 		return 0
 	}
+
 	m := r.at(b.pending[0])
-	return now - min(now, m.until-min(m.until, uint64(m.ttl)))
+	sentAt := m.until - min(m.until, uint64(m.ttl))
+	return now - min(now, sentAt)
 }
 
-// LastOffset returns an offset that is at least as high as every offset ever given in the
+// LastOffset returns an offset that is at least as high as every offset ever assigned in the
 // mailbox of an id.
 func (r *Reader) LastOffset(ns, id string) uint64 { return r.lastOffset(r.mailbox(ns, id)) }
 
@@ -83,24 +98,40 @@ func (r *Reader) Messages(ns, id string, after uint64, limit int, now uint64) Pa
 	return p.fill(core.Identity{NS: ns, ID: id}, after)
 }
 
-// TimelyMessages is like Messages, but a message whose time is over at now is part of the gap, even if
+// TimelyMessages is like Messages, but a message that is overdue at now is part of the gap, even if
 // no entry has ended it yet.
 func (r *Reader) TimelyMessages(ns, id string, after uint64, limit int, now uint64) Page {
 	p := page{mail: r, free: limit, now: now, timely: true}
 	return p.fill(core.Identity{NS: ns, ID: id}, after)
 }
 
+// AllMessages returns the pending messages after an offset that have time left at now (cluster time).
+// Unlike Messages, it includes those behind a barrier and those that are not due.
+func (r *Reader) AllMessages(ns, id string, after uint64, limit int, now uint64) []Message {
+	b := r.mailbox(ns, id)
+	if b == nil {
+		return nil
+	}
+
+	p := page{mail: r, kind: personReader, free: limit, now: now, timely: true, early: true}
+	if !b.isInternal() { // nobody nacks an original
+		p.kind = r.readerOf(b)
+	}
+	p.addDue(b.pending[r.indexAfter(b.pending, after):])
+	return p.Messages
+}
+
 // page is an unfinished Page.
 type page struct {
 	Page
-	mail   *Reader
-	reader reader
-	free   int // how many more messages fit
-	now    uint64
-	early  bool // it also has the nacked messages that are not due
+	mail  *Reader
+	kind  readerKind
+	free  int // how many more messages fit
+	now   uint64
+	early bool // it also has the nacked messages that are not due
 
-	timely  bool
-	overdue sequence // messages that were left out because their time is over, and that leave a gap
+	timely  bool     // it leaves out overdue messages
+	overdue sequence // the overdue messages that leave a gap
 }
 
 // fill adds the messages of a mailbox for a reader that has read up to an offset.
@@ -112,10 +143,11 @@ func (p *page) fill(name core.Identity, after uint64) Page {
 	}
 
 	last := r.lastReadable(b)
-	again := b.nacked[:r.indexAfter(b.nacked, min(after, last))]
-	fresh := b.pending[r.indexAfter(b.pending, min(after, last)):r.indexAfter(b.pending, last)]
+	seen := min(after, last)
+	again := b.nacked[:r.indexAfter(b.nacked, seen)]
+	fresh := b.pending[r.indexAfter(b.pending, seen):r.indexAfter(b.pending, last)]
 	if len(again)+len(fresh) > 0 {
-		p.reader = r.readerOf(b)
+		p.kind = r.readerOf(b)
 	}
 
 	p.Next = after
@@ -146,10 +178,12 @@ func (p *page) addDue(q sequence) bool {
 		if p.free <= 0 {
 			return false
 		}
+
 		v := p.mail.describe(slot)
 		v.Blocking = m.marks&blocking != 0
-		v.Ordered = p.mail.isOrdered(slot, p.reader)
+		v.Ordered = p.mail.isOrdered(slot, p.kind)
 		v.ExpiresInMS = m.until - min(m.until, p.now)
+
 		p.Messages = append(p.Messages, v)
 		p.free--
 		p.Next = max(p.Next, m.offset)
@@ -166,32 +200,36 @@ func (p *page) noteDue(ms uint64) {
 // gap returns the range from the first to the last expired or overdue message that is after one offset
 // and not after another, or nil.
 func (r *mailroom) gap(b *mailbox, after, last uint64, overdue sequence) *Gap {
-	g := Gap{max(b.forgotten.From, after+1), min(b.forgotten.To, last)}
+	g := Gap{From: max(b.forgotten.From, after+1), To: min(b.forgotten.To, last)}
 	if g.From > g.To {
 		g = Gap{}
 	}
+
 	for _, lost := range [...]sequence{b.lost, overdue} {
 		lost = lost[r.indexAfter(lost, after):]
 		if n := r.indexAfter(lost, last); n > 0 {
-			g = g.including(r.at(lost[0]).offset).including(r.at(lost[n-1]).offset)
+			g = g.including(r.at(lost[0]).offset)
+			g = g.including(r.at(lost[n-1]).offset)
 		}
 	}
+
 	if g.To == 0 {
 		return nil
 	}
 	return &g
 }
 
-// forgottenGap returns the part after an offset of the gap of a forgotten mailbox, or nil.
-func (r *mailroom) forgottenGap(who core.Identity, after uint64) *Gap {
+// forgottenGap returns the gap of a forgotten mailbox, cut to the offsets above after, or nil.
+func (r *mailroom) forgottenGap(name core.Identity, after uint64) *Gap {
 	if len(r.gaps.names) == 0 {
 		return nil
 	}
-	g := r.gaps.find(hashName(who)).Gap
+
+	g := r.gaps.find(hashName(name)).Gap
 	if g.To <= after {
 		return nil
 	}
-	return &Gap{max(g.From, after+1), g.To}
+	return &Gap{From: max(g.From, after+1), To: g.To}
 }
 
 // Message returns a message of a mailbox. Ended messages are found as long as their
@@ -227,6 +265,7 @@ func (r *Reader) DeadLetters(ns, id string, after uint64, limit int) []Message {
 	if b == nil {
 		return nil
 	}
+
 	slots := b.dead[r.indexAfter(b.dead, after):]
 	list := make([]Message, 0, min(len(slots), max(0, limit)))
 	for _, slot := range slots {
@@ -240,12 +279,18 @@ func (r *Reader) DeadLetters(ns, id string, after uint64, limit int) []Message {
 // describe returns a copy of a message for readers.
 func (r *mailroom) describe(slot uint32) (v Message) {
 	m := r.at(slot)
-	v.ID, v.Offset, v.State, v.Attempts, v.Size = m.id, m.offset, m.state, m.attempts, m.size
+	v.ID = m.id
+	v.Offset = m.offset
+	v.State = m.state
+	v.Attempts = m.attempts
+	v.Size = m.size
 	v.Strict = m.marks&strict != 0
+
 	if m.marks&copied == 0 {
 		v.Key = r.bodyKey(slot)
 	} else {
-		v.Key, v.CopyKey = r.sources.get(slot), r.bodyKey(slot)
+		v.Key = r.sources.get(slot)
+		v.CopyKey = r.bodyKey(slot)
 	}
 	return v
 }
@@ -263,26 +308,3 @@ func (r *Reader) WaitingIn(ns string) int { return r.waiting[ns] }
 
 // OwnerMailbox returns the id of the mailbox in which messages wait for an owner.
 func OwnerMailbox(owner string) string { return ownerMailbox + owner }
-
-// AllMessages returns the pending messages after an offset that have time left at now (cluster time).
-// Unlike Messages, it includes those behind a barrier and those that are not due.
-func (r *Reader) AllMessages(ns, id string, after uint64, limit int, now uint64) []Message {
-	b := r.mailbox(ns, id)
-	if b == nil {
-		return nil
-	}
-
-	p := page{mail: r, reader: personReader, free: limit, now: now, timely: true, early: true}
-	if !b.isInternal() { // nobody nacks an original
-		p.reader = r.readerOf(b)
-	}
-	p.addDue(b.pending[r.indexAfter(b.pending, after):])
-	return p.Messages
-}
-
-// IsBarrier reports whether readers see no later message while this one is pending.
-func (m *Message) IsBarrier() bool { return m.Strict || m.Blocking }
-
-// ReasonKey returns the key of the reason of the last nack. It is Key, except for the copies that a
-// Deliver makes.
-func (m *Message) ReasonKey() BodyKey { return cmp.Or(m.CopyKey, m.Key) }

@@ -36,7 +36,9 @@ func (r *mailroom) findAwaiting(b *mailbox, d Delivery) (slot uint32, ok bool) {
 	if i == 0 {
 		return 0, false
 	}
+
 	slot = b.nacked[i-1]
 	m := r.at(slot)
-	return slot, d == Delivery{m.offset, m.attempts} && m.awaitsRedelivery()
+	matches := d == Delivery{Offset: m.offset, Attempts: m.attempts}
+	return slot, matches && m.awaitsRedelivery()
 }

@@ -13,9 +13,9 @@ type Result struct {
 type Effect struct {
 	Message Message // of a Send or a Requeue
 	Acked   int     // messages that an Ack or a Delete ended
-	Nacked  int     // messages that a Nack changed, with those in Dead
+	Nacked  int     // messages that a Nack changed, including Dead
 	Dead    int     // messages that became dead letters by the Nack
-	Pending int     // messages that are pending in the mailbox afterwards; those that a Delete has left
+	Pending int     // messages that are pending in the mailbox afterwards, or that a Delete has left
 }
 
 // Accepted reports whether the command was applied, now or before.
@@ -24,5 +24,9 @@ func (r *Result) Accepted() bool { return r.Code == core.OK || r.Code == core.Du
 func (s *Store) result(code core.Code) Result { return Result{Code: code, Revision: s.core.Revision} }
 
 func (s *Store) messageResult(code core.Code, b *mailbox, slot uint32) Result {
-	return Result{Code: code, Revision: s.core.Revision, Effect: Effect{Message: s.describe(slot), Pending: len(b.pending)}}
+	return Result{
+		Code:     code,
+		Revision: s.core.Revision,
+		Effect:   Effect{Message: s.describe(slot), Pending: len(b.pending)},
+	}
 }

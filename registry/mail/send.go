@@ -22,7 +22,7 @@ func (s *Store) isEarly(p *Post, b *mailbox) bool {
 	return p.After != MessageID{} && !s.knows(b, p.After)
 }
 
-// Send puts a message at the end of the mailbox of an id. A repeated Send changes nothing and gets
+// Send puts a message at the end of the mailbox of an id. A repeated Send changes nothing and returns
 // the current state of the message.
 func (s *Store) Send(p *Post, id string) Result {
 	b := s.currentMailbox(p.NS, id)
@@ -31,18 +31,24 @@ func (s *Store) Send(p *Post, id string) Result {
 			return s.messageResult(core.Duplicate, b, slot)
 		}
 	}
-	if !s.limits.admit(b, uint64(len(p.Body.Data))) {
+
+	size := len(p.Body.Data)
+	if !s.limits.admit(b, uint64(size)) {
 		return s.result(core.MailboxFull)
 	}
 	if s.isEarly(p, b) {
 		return s.result(core.NoMessage)
 	}
-	measure := func() demand { return demand{}.add(b, len(p.Body.Data)) }
-	if code := s.admitMail(p.NS, p.Sender, len(p.Body.Data), 1, 0, measure); code != core.OK {
+	measure := func() demand { return demand{}.add(b, size) }
+	const originals, copies = 1, 0
+	if code := s.admitMail(p.NS, p.Sender, size, originals, copies, measure); code != core.OK {
 		return s.result(code)
 	}
+
 	b = s.prepareMailbox(p.NS, id, b)
-	return s.messageResult(core.OK, b, s.addMessage(b, p, s.personalMarks(s.readerOf(b) == personReader)))
+	marks := s.personalMarks(s.readerOf(b) == personReader)
+	slot := s.addMessage(b, p, marks)
+	return s.messageResult(core.OK, b, slot)
 }
 
 // prepareMailbox begins a change that fills the mailbox b of an id, and opens it if b is nil. Each
@@ -62,13 +68,17 @@ func (s *Store) prepareMailbox(ns, id string, b *mailbox) *mailbox {
 func (s *Store) addMessage(b *mailbox, p *Post, marks mark) uint32 {
 	slot := s.takeSlot()
 	m := s.at(slot)
-	m.id, m.size, m.marks = p.Message, uint32(len(p.Body.Data)), marks
+	m.id = p.Message
+	m.size = uint32(len(p.Body.Data))
+	m.ttl = uint32(min(p.TTL, math.MaxUint32))
+	m.marks = marks
 	if p.Strict {
 		m.marks |= strict
 	}
-	m.ttl = uint32(min(p.TTL, math.MaxUint32))
-	s.insertMessage(b, slot, core.AddMS(s.core.ClusterMS, uint64(m.ttl)), s.senders.open(b.NS, p.Sender))
-	s.unflushed.keepBody(s.bodyKey(slot), appendBody(&p.Body, s.core.Wall))
+
+	until := core.AddMS(s.core.ClusterMS, uint64(m.ttl))
+	s.insertMessage(b, slot, until, s.senders.open(b.NS, p.Sender))
+	s.unflushed.keepBody(s.bodyKey(slot), encodeBody(&p.Body, s.core.Wall))
 	return slot
 }
 
@@ -80,6 +90,7 @@ func (s *Store) insertMessage(b *mailbox, slot uint32, until uint64, sender *acc
 	s.enqueue(b, slot, until)
 	s.retainBody(slot)
 	s.senders.add(sender, slot, m, s.core.Revision)
+
 	s.core.Sum += s.digest(slot)
 	s.deadlines.Add(slot)
 	s.countBody(slot)
@@ -94,7 +105,10 @@ func (s *Store) enqueue(b *mailbox, slot uint32, until uint64) {
 		b.last++
 		b.revision = s.core.Revision
 	})
-	m.offset, m.state, m.until = b.last, MessagePending, until
+	m.offset = b.last
+	m.state = MessagePending
+	m.until = until
+
 	s.listPending(b, slot)
 	s.recordOccupied(b)
 	s.notifyReaders(b)
@@ -115,8 +129,8 @@ func (r *mailroom) listPending(b *mailbox, slot uint32) {
 
 // notifyReaders adds a mailbox to TakeNotified, once for each entry.
 func (s *Store) notifyReaders(b *mailbox) {
-	if b.rung != s.core.Index {
-		b.rung = s.core.Index
+	if b.notifiedAt != s.core.Index {
+		b.notifiedAt = s.core.Index
 		s.entry.notified = append(s.entry.notified, b.Identity)
 	}
 }

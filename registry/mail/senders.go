@@ -83,13 +83,23 @@ func (t *senderTable) open(ns, sender string) *account {
 	if a := t.find(ns, sender); a != nil {
 		return a
 	}
-	a := &account{ns: strings.Clone(ns), sender: strings.Clone(sender), hash: digest.MixString(0, sender), queue: t.order}
-	if n := len(t.unused); n > 0 {
-		a.local, t.unused = t.unused[n-1], t.unused[:n-1]
-	} else {
-		a.local, t.accounts = uint32(len(t.accounts)), append(t.accounts, nil)
+
+	a := &account{
+		ns:     strings.Clone(ns),
+		sender: strings.Clone(sender),
+		hash:   digest.MixString(0, sender),
+		queue:  t.order,
 	}
-	t.accounts[a.local], t.byName[core.Identity{NS: a.ns, ID: a.sender}] = a, a
+	if n := len(t.unused); n > 0 {
+		a.local = t.unused[n-1]
+		t.unused = t.unused[:n-1]
+	} else {
+		a.local = uint32(len(t.accounts))
+		t.accounts = append(t.accounts, nil)
+	}
+
+	t.accounts[a.local] = a
+	t.byName[core.Identity{NS: a.ns, ID: a.sender}] = a
 	return a
 }
 
@@ -103,6 +113,7 @@ func (t *senderTable) add(a *account, slot uint32, m *message, revision uint64) 
 	} else {
 		a.kept += m.charge()
 	}
+
 	if a.sender != "" {
 		m.marks |= attributed
 		a.queue.Add(slot)
@@ -118,12 +129,15 @@ func (t *senderTable) remove(slot uint32, m *message) {
 	} else {
 		a.kept -= m.charge()
 	}
+
 	if m.marks&attributed != 0 {
 		m.marks &^= attributed
 		a.queue.Remove(slot)
 		a.queue.Shrink()
 	}
-	if a.messages--; a.messages == 0 {
+
+	a.messages--
+	if a.messages == 0 {
 		delete(t.byName, core.Identity{NS: a.ns, ID: a.sender})
 		t.accounts[a.local] = nil
 		t.unused = append(t.unused, a.local)
@@ -171,7 +185,9 @@ func (r *mailroom) appendSender(dst []byte, slot uint32) []byte {
 	if r.at(slot).marks&attributed == 0 {
 		return dst
 	}
-	return binary.AppendUvarint(record.AppendString(dst, r.senders.of(slot).sender), r.senders.at(slot).revision)
+
+	dst = record.AppendString(dst, r.senders.of(slot).sender)
+	return binary.AppendUvarint(dst, r.senders.at(slot).revision)
 }
 
 // digestSender adds the same fields to the hash of a message.
@@ -179,7 +195,9 @@ func (r *mailroom) digestSender(h uint64, slot uint32) uint64 {
 	if r.at(slot).marks&attributed == 0 {
 		return h
 	}
-	return digest.Mix(digest.Mix(h, r.senders.of(slot).hash), r.senders.at(slot).revision)
+
+	h = digest.Mix(h, r.senders.of(slot).hash)
+	return digest.Mix(h, r.senders.at(slot).revision)
 }
 
 // loadedSenders numbers the senders during a load. Their accounts are opened when all records are
@@ -205,6 +223,7 @@ func (l *loadedSenders) number(name string) uint32 {
 	return n
 }
 
+// loadSender reads what appendSender has appended.
 func (s *Store) loadSender(r *record.Reader, slot uint32) {
 	if s.at(slot).marks&attributed == 0 {
 		return
@@ -219,10 +238,15 @@ func (s *Store) loadSender(r *record.Reader, slot uint32) {
 
 // settleSender charges a loaded pending message or dead letter.
 func (s *Store) settleSender(slot uint32) {
-	m, sender, revision := s.at(slot), "", uint64(0)
+	m := s.at(slot)
+	var sender string
+	var revision uint64
 	if m.marks&attributed != 0 {
 		c := s.senders.at(slot)
-		sender, revision = s.loading.senders.names[c.account], c.revision
+		sender = s.loading.senders.names[c.account]
+		revision = c.revision
 	}
-	s.senders.add(s.senders.open(s.boxes[m.box].NS, sender), slot, m, revision)
+
+	a := s.senders.open(s.boxes[m.box].NS, sender)
+	s.senders.add(a, slot, m, revision)
 }

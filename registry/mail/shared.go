@@ -1,8 +1,6 @@
 package mail
 
 import (
-	"encoding/binary"
-
 	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/record"
 )
@@ -16,7 +14,7 @@ type sharing struct {
 	shares   map[BodyKey]share  // not persisted: a load counts the references
 	waiting  map[string]int     // by namespace: originals that have not ended
 	homes    map[uint64]string  // by number: the ids of the mailboxes of owners and services
-	steps    int                // copySteps
+	steps    int                // copySteps, unless LimitCatchUp has replaced it
 
 	copies        int    // the sum of mailbox.copies
 	originals     int    // the sum of waiting
@@ -37,10 +35,14 @@ type receipt struct {
 }
 
 func (h *sharing) init() {
-	h.receipts, h.shares = make(map[uint32]receipt), make(map[BodyKey]share)
-	h.waiting, h.homes, h.steps = make(map[string]int), make(map[uint64]string), copySteps
+	h.receipts = make(map[uint32]receipt)
+	h.shares = make(map[BodyKey]share)
+	h.waiting = make(map[string]int)
+	h.homes = make(map[uint64]string)
+	h.steps = copySteps
 }
 
+// noteHome adds the mailbox of an owner or a service to homes. It ignores other mailboxes.
 func (h *sharing) noteHome(b *mailbox) {
 	if b.isInternal() {
 		h.homes[b.number] = b.ID
@@ -61,11 +63,13 @@ func (r *mailroom) retainBody(slot uint32) {
 	if m.marks&(copied|original) == 0 {
 		return
 	}
+
 	key := r.contentKey(slot)
 	h := r.shares[key]
 	if h.refs > 0 {
 		r.repeatedBytes += uint64(m.size)
 	}
+
 	h.refs++
 	if m.marks&original != 0 {
 		h.original = slot + 1
@@ -81,20 +85,24 @@ func (r *mailroom) retainBody(slot uint32) {
 // releaseBody deletes the body of a message that ends, unless other messages share it.
 func (s *Store) releaseBody(slot uint32) {
 	r := &s.mailroom
-	m, key := r.at(slot), r.contentKey(slot)
+	m := r.at(slot)
+	key := r.contentKey(slot)
 	if m.marks&(copied|original) == 0 {
 		s.unflushed.dropBody(key, m.marks&stored != 0)
 		return
 	}
+
 	h := r.shares[key]
 	if h.refs > 1 {
 		r.repeatedBytes -= uint64(m.size)
 	}
+
 	if m.marks&original != 0 {
 		h.original = 0
 		r.originals--
 		ns := r.boxes[m.box].NS
-		if r.waiting[ns]--; r.waiting[ns] == 0 {
+		r.waiting[ns]--
+		if r.waiting[ns] == 0 {
 			delete(r.waiting, ns)
 		}
 	} else { // the tombstone of a copy is like any other
@@ -103,7 +111,9 @@ func (s *Store) releaseBody(slot uint32) {
 		s.changeMessage(slot, func(m *message) { m.marks &^= copied })
 		r.sources.set(slot, BodyKey{})
 	}
-	if h.refs--; h.refs > 0 {
+
+	h.refs--
+	if h.refs > 0 {
 		r.shares[key] = h
 		return
 	}
@@ -113,20 +123,30 @@ func (s *Store) releaseBody(slot uint32) {
 
 // addCopy puts a copy of an original at the end of a mailbox. It expires with the original.
 func (s *Store) addCopy(b *mailbox, of uint32) {
-	from, slot := s.at(of), s.takeSlot()
-	m := s.at(slot)
-	*m = message{id: from.id, size: from.size, ttl: from.ttl, marks: copied | from.marks&(strict|personal)}
+	from := s.at(of)
+	slot := s.takeSlot()
+	*s.at(slot) = message{
+		id:    from.id,
+		size:  from.size,
+		ttl:   from.ttl,
+		marks: copied | from.marks&(strict|personal),
+	}
+
 	s.sources.set(slot, s.bodyKey(of))
 	s.insertMessage(b, slot, from.until, s.senders.of(of))
 }
 
-// crowd is the number of pending copies from which their acks are worth gathering.
-const crowd = 50
+// minBatchedCopies is the lowest number of pending copies whose acks are worth batching.
+const minBatchedCopies = 50
 
-// SharesOnlyMessage reports whether a mailbox has one pending message, which is no barrier, and a crowd has it too.
+// SharesOnlyMessage reports whether a mailbox has exactly one pending message, which is not a barrier,
+// and which many other mailboxes have too.
 func (s *Store) SharesOnlyMessage(ns, id string) bool {
 	b := s.mailbox(ns, id)
-	return b != nil && len(b.pending) == 1 && len(b.barriers) == 0 && s.shares[s.contentKey(b.pending[0])].refs >= crowd
+	if b == nil || len(b.pending) != 1 || len(b.barriers) != 0 {
+		return false
+	}
+	return s.shares[s.contentKey(b.pending[0])].refs >= minBatchedCopies
 }
 
 // waitingOriginals returns the pending originals of the copies among some messages.
@@ -148,38 +168,49 @@ func (s *Store) endOriginal(slot uint32) {
 	s.endAcked(s.boxes[s.at(slot).box], []uint32{slot})
 }
 
-// appendSharing appends what the record of a copy or an original has beyond that of other messages.
+// appendSharing appends the extra fields in the record of a copy or an original.
 func (r *mailroom) appendSharing(dst []byte, slot uint32) []byte {
-	switch marks := r.at(slot).marks; {
+	marks := r.at(slot).marks
+	switch {
 	case marks&copied != 0:
 		key := r.sources.get(slot)
 		return append(dst, key[:]...)
 	case marks&original != 0:
 		t := r.receipts[slot]
-		return record.AppendUvarints(t.Append(dst), t.revision, t.sender)
+		dst = t.Append(dst)
+		return record.AppendUvarints(dst, t.revision, t.sender)
 	}
 	return dst
 }
 
 // loadSharing reads what appendSharing has appended.
 func (r *mailroom) loadSharing(in *record.Reader, slot uint32) {
-	switch marks := r.at(slot).marks; {
+	marks := r.at(slot).marks
+	switch {
 	case marks&copied != 0:
 		r.sources.set(slot, read16(in))
 	case marks&original != 0:
-		r.receipts[slot] = receipt{ReadFanout(in), in.Uvarint(), in.Uvarint()}
+		r.receipts[slot] = receipt{
+			Fanout:   ReadFanout(in),
+			revision: in.Uvarint(),
+			sender:   in.Uvarint(),
+		}
 	}
 }
 
 // digestSharing adds the same fields to the hash of a message.
 func (r *mailroom) digestSharing(h uint64, slot uint32) uint64 {
-	switch marks := r.at(slot).marks; {
+	marks := r.at(slot).marks
+	switch {
 	case marks&copied != 0:
 		key := r.sources.get(slot)
-		return digest.Mix(digest.Mix(h, binary.BigEndian.Uint64(key[:8])), binary.BigEndian.Uint64(key[8:]))
+		h = digest.Mix(h, key.number())
+		h = digest.Mix(h, key.offset())
 	case marks&original != 0:
 		t := r.receipts[slot]
-		return digest.Mix(digest.Mix(digest.Mix(h, uint64(t.Recipients)<<32|uint64(t.Skipped)), t.revision), t.sender)
+		h = digest.Mix(h, uint64(t.Recipients)<<32|uint64(t.Skipped))
+		h = digest.Mix(h, t.revision)
+		h = digest.Mix(h, t.sender)
 	}
 	return h
 }

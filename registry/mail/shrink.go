@@ -4,7 +4,7 @@ import "maps"
 
 // After a backlog of mail, its memory must become free for leases and history. The tombstones that
 // remain are spread over the whole slab, so a pass over the mailboxes moves them to its front. Slots
-// are no part of the replicated state, and each replica shrinks when its own slab needs it.
+// are not part of the replicated state, and each replica shrinks when its own slab needs it.
 const (
 	// A pass begins when a quarter of the slots are free, and at least minFreeSlots: about 3 MiB.
 	minFreeSlots = 1 << 15
@@ -17,7 +17,7 @@ const (
 	maxCopiedEntries = 1 << 18
 )
 
-// shrinker returns the memory of mail that is gone.
+// shrinker releases the memory of mail that is gone.
 type shrinker struct {
 	running bool     // a pass has begun
 	next    int      // local number of the mailbox at which the pass continues
@@ -61,7 +61,8 @@ func (s *Store) shrink() {
 		shrinkMap()
 	}
 
-	if !k.running && s.slots()-s.live < max(s.slots()/4, minFreeSlots) {
+	free := s.slots() - s.live
+	if !k.running && free < max(s.slots()/4, minFreeSlots) {
 		return
 	}
 	k.running = true

@@ -1,5 +1,7 @@
-// Package mail is the topic of the registry that has mailboxes and messages. It keeps everything in
-// memory except bodies, which are in the persisted state only.
+// Package mail is the topic of the registry that stores mailboxes and messages. It keeps everything in
+// memory except bodies and the reasons of nacks, which are in the persisted state only.
+//
+// The registry's commands change a [Store]. Other packages query the [Reader] that it embeds.
 //
 // A Store knows the rest of the registry through [Leases] and [Quotas]. In return the registry calls
 // [Store.Welcome] when a lease begins, and [Store.AbandonCopies] when it ends.
@@ -24,13 +26,13 @@ type Store struct {
 	loading loading
 }
 
-// entryWork is what the current entry has done so far. The counts bound its work.
+// entryWork records the work of the current entry, so that it can be bounded.
 type entryWork struct {
 	notified []core.Identity // see TakeNotified
 	failed   []BodyKey       // see noteFailure
 	sent     int             // messages that were sent
 	ended    int             // messages that ended
-	copied   int             // messages that catchUp has looked at, or that were dropped
+	copied   int             // messages that catchUp has scanned, or that were dropped
 	scanned  int             // leases of the services that got a Deliver
 }
 

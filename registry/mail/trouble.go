@@ -27,21 +27,32 @@ type unreadMail struct {
 
 func (u *unreadMail) isRecent(now uint64) bool { return u != nil && now < u.at+unreadMS }
 
+// unreadHeld is the bit for unreadMail.held in the record of a mailbox.
+const unreadHeld = 1
+
 func (u *unreadMail) append(dst []byte) []byte {
-	dst = record.AppendString(record.AppendUvarints(dst, u.count, u.at), u.sender)
-	return append(dst, record.Bit(u.held, 1))
+	dst = record.AppendUvarints(dst, u.count, u.at)
+	dst = record.AppendString(dst, u.sender)
+	return append(dst, record.Bit(u.held, unreadHeld))
 }
 
 func readUnreadMail(r *record.Reader) *unreadMail {
-	return &unreadMail{count: r.Uvarint(), at: r.Uvarint(), sender: r.Text(), held: r.Flags(1) != 0}
+	return &unreadMail{
+		count:  r.Uvarint(),
+		at:     r.Uvarint(),
+		sender: r.Text(),
+		held:   r.Flags(unreadHeld) != 0,
+	}
 }
 
 func (u *unreadMail) mix(h uint64) uint64 {
-	h = digest.Mix(digest.Mix(h, u.count), u.at)
-	return digest.MixString(digest.Mix(h, uint64(record.Bit(u.held, 1))), u.sender)
+	h = digest.Mix(h, u.count)
+	h = digest.Mix(h, u.at)
+	h = digest.Mix(h, uint64(record.Bit(u.held, unreadHeld)))
+	return digest.MixString(h, u.sender)
 }
 
-// noteUnread is called for a pending message whose time is over, and that becomes no dead letter.
+// noteUnread is called for an overdue pending message that does not become a dead letter.
 func (s *Store) noteUnread(slot uint32) {
 	m := s.at(slot)
 	b := s.boxes[m.box]
@@ -77,19 +88,19 @@ type Trouble struct {
 	// A device can be in trouble both as an owner and as an id.
 	IsOwner bool
 
-	// Failing has the pending messages that were nacked, by the oldest. AgeMS counts from its first nack.
+	// Failing counts the pending messages that were nacked, and describes the oldest. AgeMS counts from its first nack.
 	Failing Fault
 	// Held counts the messages that wait behind a failed one.
 	Held int
-	// Dead has the dead letters, by the one that died last. AgeMS counts from its death.
+	// Dead counts the dead letters, and describes the one that died last. AgeMS counts from its death.
 	Dead Fault
-	// Unread has the messages that expired unread with DefaultTTL, by the latest, for 24 hours
-	// after that one. With any TTL, it has those that a program's lease has left to its owner after a
-	// failure. AgeMS counts from the expiry. It has no Message, because the body is gone.
+	// Unread counts the messages that expired unread with DefaultTTL, and describes the latest, for
+	// 24 hours after its expiry. It also counts the messages of any TTL that a program's lease has left
+	// to its owner after a failure. AgeMS counts from the expiry. It has no Message, because the body is gone.
 	Unread Fault
 }
 
-// Fault describes some messages of a mailbox by one of them.
+// Fault counts some messages of a mailbox, and describes one of them.
 type Fault struct {
 	Count   int
 	AgeMS   uint64 // in cluster time
@@ -147,7 +158,7 @@ func (r *mailroom) troubleOf(b *mailbox, now uint64) Trouble {
 	return t
 }
 
-// failingIn describes the retained messages that await a retry by the oldest one.
+// failingIn counts the retained messages that await a retry, and describes the oldest one.
 func (r *mailroom) failingIn(b *mailbox, now uint64) (f Fault) {
 	for _, slot := range b.nacked {
 		if r.at(slot).marks&retained == 0 || r.isStale(slot) {
@@ -162,7 +173,7 @@ func (r *mailroom) failingIn(b *mailbox, now uint64) (f Fault) {
 	return f
 }
 
-// deadIn describes the retained dead letters by the one that died last.
+// deadIn counts the retained dead letters, and describes the one that died last.
 func (r *mailroom) deadIn(b *mailbox, now uint64) Fault {
 	if b.retainedDead == 0 {
 		return Fault{}
@@ -172,7 +183,8 @@ func (r *mailroom) deadIn(b *mailbox, now uint64) Fault {
 	var until uint64 // rises with the time of death
 	for _, slot := range b.dead {
 		if m := r.at(slot); m.marks&retained != 0 && m.until >= until {
-			last, until = slot, m.until
+			last = slot
+			until = m.until
 		}
 	}
 

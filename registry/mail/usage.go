@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// scanStep is the number of accounts or mailboxes that one step of a scan looks at. A scan begins at
+// scanStep is the number of accounts or mailboxes that one step of a scan visits. A scan begins at
 // position 0. Each step returns the position after it, and whether another step follows.
 const scanStep = 512
 
-// Usage is what one sender, mailbox or owner has of pending messages, copies and dead letters.
+// Usage counts the pending messages, copies and dead letters of one sender, mailbox or owner.
 type Usage struct {
 	NS       string
 	Name     string // a sender, the id of a mailbox, or an owner
@@ -92,12 +92,18 @@ type Totals struct {
 	Pending, Dead int
 	Bytes         uint64 // what counts against LimitBytes
 	LimitBytes    uint64 // Limits.TotalBytes
-	Expired       uint64 // messages whose time ran out while they were pending, since the level Reliable
+	Expired       uint64 // messages whose TTL ended while they were pending, since core.ReliableMailRules
 }
 
 // Totals returns the totals of all mailboxes, in constant time.
 func (r *Reader) Totals() Totals {
-	return Totals{r.deadlines.Len() - r.dead, r.dead, r.usedBytes(), r.limits.TotalBytes, r.expired}
+	return Totals{
+		Pending:    r.deadlines.Len() - r.dead,
+		Dead:       r.dead,
+		Bytes:      r.usedBytes(),
+		LimitBytes: r.limits.TotalBytes,
+		Expired:    r.expired,
+	}
 }
 
 // Undelivered returns how many messages of all mailboxes are pending or dead letters.

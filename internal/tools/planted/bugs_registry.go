@@ -96,7 +96,7 @@ var registryBugs = []Bug{
 	bug("WaitingSkipped", "a new device gets none of the messages that wait for its owner",
 		after("registry/internal/mail/devices.go", "copyWaiting(b *mailbox, device uint32, owner string) {", "return")),
 	bug("SharedBodyDropped", "a body is deleted with the first message that shares it",
-		replace("registry/internal/mail/shared.go", "h.refs--; h.refs > 0", "h.refs--; false")),
+		replace("registry/mail/shared.go", "h.refs > 0 {\n\t\tr.shares[key] = h", "false {\n\t\tr.shares[key] = h")),
 
 	// Locks.
 	bug("EvictionFreesSlot", "the slot of an evicted holder passes on at once",
