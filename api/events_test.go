@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -66,7 +67,7 @@ func TestEventsAreFoundBesideABusyNamespace(t *testing.T) {
 }
 
 func TestEndsAreListedAfterTheirEventsWereDropped(t *testing.T) {
-	s := newStage(t, registry.Retention{EventMax: 10})
+	s := newStage(t, registry.Retention{History: history.Limits{EventMax: 10}})
 	s.playEvents()
 	logged := s.listEvents("type=expired,left,replaced,evicted").Events
 	s.fillBusyNamespace(20)
@@ -90,7 +91,7 @@ func TestEndsAreListedAfterTheirEventsWereDropped(t *testing.T) {
 
 func TestEventCursorNeitherRepeatsNorSkips(t *testing.T) {
 	const count = 60
-	s := newStage(t, registry.Retention{EventMax: 80})
+	s := newStage(t, registry.Retention{History: history.Limits{EventMax: 80}})
 	parent := lease.Parent{ID: "host", Epoch: s.start("host", lease.Spec{})}
 	for i := range count {
 		spec := lease.Spec{}

@@ -26,6 +26,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/telemetry"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/watch"
@@ -101,7 +102,7 @@ func (w *world) grant(ns, id string, spec lease.Spec) (epoch uint64) {
 }
 
 func (w *world) keepEvents(n uint32) {
-	w.do(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{EventMax: n, CertificateMax: 300_000}})
+	w.do(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{History: history.Limits{EventMax: n, EndMax: 300_000}}})
 }
 
 // newWorld returns a world with n items of each dimension. It has to be closed.
@@ -172,7 +173,7 @@ func (w *world) change() {
 	w.do(&registry.Patch{NS: "default", ID: "tick", Epoch: w.values["tick"].(uint64), Port: new(uint16(1 + w.serial%2))})
 	w.values["n"] = w.serial
 	w.View(func(r *registry.Replica, _ time.Duration) {
-		w.values["old"] = max(w.values["old"].(uint64), r.OldestEvent())
+		w.values["old"] = max(w.values["old"].(uint64), r.History().OldestEvent())
 	})
 	public, _, _ := ed25519.GenerateKey(nil)
 	der, _ := x509.MarshalPKIXPublicKey(public)

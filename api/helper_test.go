@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/record"
 	"github.com/rollcall/rollcall/registry/watch"
 )
@@ -76,14 +77,16 @@ func newNode() *node {
 	}
 	hub, err := watch.New(watch.Config{
 		Encode: api.EncodeEvent, Revision: n.Revision,
-		Sift: func(sv *registry.Sieve, after uint64, limit int) (events []registry.Event, upTo uint64, kept bool) {
-			n.View(func(r *registry.Replica, _ time.Duration) { events, upTo, kept = r.SiftEvents(sv, after, limit) })
+		Sift: func(sv *history.BlockFilter, after uint64, limit int) (events []history.Event, upTo uint64, kept bool) {
+			n.View(func(r *registry.Replica, _ time.Duration) {
+				events, upTo, kept = r.History().FilterEvents(sv, after, limit)
+			})
 			return events, upTo, kept
 		},
-		Log: func(after uint64, limit int) (events []registry.Event, oldest uint64, kept bool) {
+		Log: func(after uint64, limit int) (events []history.Event, oldest uint64, kept bool) {
 			n.View(func(r *registry.Replica, _ time.Duration) {
-				events, kept = r.EventsAfter(after, limit)
-				oldest = r.OldestEvent()
+				events, kept = r.History().EventsAfter(after, limit)
+				oldest = r.History().OldestEvent()
 			})
 			return events, oldest, kept
 		},

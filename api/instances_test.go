@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -161,7 +162,7 @@ func TestInstancesThatNeedAttentionComeFirst(t *testing.T) {
 }
 
 func TestDeadInstanceOutlivesItsEvents(t *testing.T) {
-	s := newStage(t, registry.Retention{EventMax: 10})
+	s := newStage(t, registry.Retention{History: history.Limits{EventMax: 10}})
 	s.start("pay-1", lease.Spec{Service: "pay", Address: "10.0.0.1", Port: 80, Tags: []string{"eu"}, Meta: []lease.Pair{{Key: "zone", Value: "a"}}})
 	s.start("steady", lease.Spec{Service: "steady"})
 	s.start("changed", lease.Spec{Service: "changed"})

@@ -3,7 +3,7 @@ package api
 import (
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/render"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 // Node and the types of its methods. Package backend declares them for the packages under internal.
@@ -51,4 +51,4 @@ var (
 )
 
 // EncodeEvent returns an event as JSON without a line break. It is the encoder of Node.Hub.
-func EncodeEvent(e *registry.Event) []byte { return render.EncodeEvent(e) }
+func EncodeEvent(e *history.Event) []byte { return render.EncodeEvent(e) }

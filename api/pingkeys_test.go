@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/policy"
 )
 
@@ -194,7 +195,7 @@ func TestPingKeyCannotStandInForAnInstance(t *testing.T) {
 		for _, id := range []string{"db-1", "db-2", "db-3"} {
 			g.do("GET", url+id+"?create=1", "").refuses(wire.CodeNotFound)
 		}
-		g.node.do(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{CertificateMS: 1000}})
+		g.node.do(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{History: history.Limits{EndMS: 1000}}})
 		g.node.pass(time.Minute)
 		g.do("GET", "/v1/leases/db-1", "").is(404) // only its incident is left
 		g.do("GET", url+"db-1?create=1", "").refuses(wire.CodeNotFound)

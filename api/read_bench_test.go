@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 )
@@ -83,7 +84,7 @@ func BenchmarkEncodeEvent(b *testing.B) {
 	f := backendtest.New(0)
 	registered := f.Apply(backendtest.Grant(1)).Events[0]
 	left := f.Apply(&registry.Evict{NS: "default", ID: backendtest.Grant(1).ID}).Events[0]
-	for name, e := range map[string]*registry.Event{"type=registered": &registered, "type=evicted": &left} {
+	for name, e := range map[string]*history.Event{"type=registered": &registered, "type=evicted": &left} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			size := 0

@@ -15,9 +15,11 @@ import (
 	"time"
 
 	"github.com/gorilla/websocket"
+
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 // pushedOffsets returns the offsets of the next count messages, which must be pushed to
@@ -257,7 +259,7 @@ func TestLostLeasesAmongMany(t *testing.T) {
 // if the events with their ends are compacted. The server then checks every lease.
 func TestLostLeasesAfterCompaction(t *testing.T) {
 	n, c := newServer(t)
-	n.do(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{EventMax: 2}})
+	n.do(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{History: history.Limits{EventMax: 2}}})
 	l := c.openJSONSession()
 	const leases = wire.MaxSessionLeases
 	beats, evictions := make([][]uint64, leases), make([]registry.Command, leases)
@@ -351,7 +353,7 @@ func testSessionWatches(t *testing.T, protocol string) {
 // refused as over HTTP, and that the session goes on.
 func TestSessionRefusesCompactedWatch(t *testing.T) {
 	n, c := newServer(t)
-	n.do(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{EventMax: 2}})
+	n.do(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{History: history.Limits{EventMax: 2}}})
 	for i := range 10 {
 		c.register(fmt.Sprint("id-", i), "")
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -131,7 +132,7 @@ func TestStreamFilters(t *testing.T) {
 func (n *node) limitEvents(events uint32) {
 	n.Mu.Lock()
 	defer n.Mu.Unlock()
-	n.apply(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{EventMax: events}})
+	n.apply(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{History: history.Limits{EventMax: events}}})
 }
 
 func TestCompacted(t *testing.T) {

@@ -56,7 +56,7 @@ func (m *machine) captureIfLarge() {
 		return
 	}
 
-	history := m.replica.HistorySize()
+	history := m.replica.History().FlushSize()
 	if size-history < step && m.historyMayWait(history) {
 		return
 	}
@@ -77,7 +77,7 @@ func (m *machine) historyMayWait(bytes int) bool {
 // capturePart captures a part of a long history, and reports whether another should follow. It gives up
 // if entries add history faster than that. The caller holds the lock.
 func (m *machine) capturePart() (more bool) {
-	history, step := m.replica.HistorySize(), m.flushBytes/flushSteps
+	history, step := m.replica.History().FlushSize(), m.flushBytes/flushSteps
 	if history < 2*step || history >= maxHistory*m.flushBytes*4/3 || m.replacing.Load() {
 		return false
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -23,7 +24,7 @@ func expireInMass(t *testing.T, kept uint32, check func(*machine)) *machine {
 	t.Helper()
 	m := newMachine(t)
 	m.flushBytes = 32 << 10
-	m.apply(t, 1, &registry.Serve{Term: 1, ClusterID: "c", Retention: registry.Retention{CertificateMax: kept, EventMax: kept}})
+	m.apply(t, 1, &registry.Serve{Term: 1, ClusterID: "c", Retention: registry.Retention{History: history.Limits{EndMax: kept, EventMax: kept}}})
 	var grants []registry.Command
 	for i := range 3000 {
 		grants = append(grants, grant(fmt.Sprint("lease-", i)))

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -38,9 +39,8 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	profiles{s}.endEntry()
 	memberships{s}.endEntry()
 	s.settleStatuses()
-	s.certificates.forgetOld(&s.kept)
-	s.owners.ForgetSightings(forgetFloor, s.kept.Sightings)
-	s.forgetEvents()
+	s.history.EndEntry()
+	s.owners.ForgetSightings(history.ForgetFloor, s.retention.LastSeen)
 	s.leases.DropRestedHolds()
 	s.locks.EndEntry()
 	for _, t := range s.topics {
@@ -85,8 +85,8 @@ func (s *State) unchangedResult(code core.Code) Result {
 // emitEvent adds an event with the current revision. before is the lease before the
 // event, l the lease after it, and c the certificate of the lease that ended; each is
 // nil if there is none.
-func (s *State) emitEvent(kind EventType, before, l *lease.Lease, c *lease.EndRecord) {
-	ev := Event{Revision: s.core.Revision, Type: kind, At: s.core.Wall, Lease: l, Before: before, EndRecord: c}
+func (s *State) emitEvent(kind history.EventType, before, l *lease.Lease, c *lease.EndRecord) {
+	ev := history.Event{Revision: s.core.Revision, Type: kind, At: s.core.Wall, Lease: l, Before: before, EndRecord: c}
 	if l != nil {
 		ev.NS, ev.ID, ev.Service, ev.Epoch = l.NS, l.ID, l.Spec.Service, l.Epoch
 	} else {
@@ -97,7 +97,7 @@ func (s *State) emitEvent(kind EventType, before, l *lease.Lease, c *lease.EndRe
 		memberships{s}.markChanged(before)
 	}
 	s.entry.events = append(s.entry.events, ev)
-	s.logEvent(&ev)
+	s.history.AddEvent(&ev)
 }
 
 // deadEpochResult says why an epoch of an id is not live: a newer epoch holds the id,
@@ -108,7 +108,7 @@ func (s *State) deadEpochResult(ns, id string, epoch uint64) Result {
 		r.CurrentEpoch = s.leases.At(slot).Epoch
 		return r
 	}
-	if c := s.certificates.ofEpoch(ns, id, epoch); c != nil {
+	if c := s.history.EndOfEpoch(ns, id, epoch); c != nil {
 		r := s.unchangedResult(core.Ended)
 		r.EndRecord = &c.EndRecord
 		return r

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/record"
@@ -55,7 +56,7 @@ func (c *PutBan) apply(s *State) Result {
 	for _, slot := range s.leasesOf(s.owners.Find(b.NS, b.Owner)) {
 		// The children of a device follow it.
 		if l := s.leases.Copy(slot); l.ByTicket() && (b.Room == "" && l.Spec.IsDevice() || b.Room != "" && l.Spec.Service == b.Room) {
-			s.endByCommand(slot, ending{cause: lease.CauseEvicted, evictedBy: c.By}, EventEvicted)
+			s.endByCommand(slot, ending{cause: lease.CauseEvicted, evictedBy: c.By}, history.EventEvicted)
 		}
 	}
 	return s.unchangedResult(core.OK)

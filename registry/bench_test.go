@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
@@ -99,7 +100,7 @@ func reportPerItem(b *testing.B, n int, name string) {
 func TestLeasesAreSmall(t *testing.T) {
 	const n = 20_000
 	r := NewReplica("n1")
-	r.Apply(Position{1, 1}, &Entry{Commands: []Command{&Serve{Term: 1, Retention: Retention{EventMax: 1}}}}, 0)
+	r.Apply(Position{1, 1}, &Entry{Commands: []Command{&Serve{Term: 1, Retention: Retention{History: history.Limits{EventMax: 1}}}}}, 0)
 	before := heap()
 	populate(t, r, n, 10_000)
 	r.Flush(func(record.Kind, []byte, []byte) {})

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -47,20 +48,20 @@ type Selection struct {
 	Tags          []string
 }
 
-// newSieve returns a sieve for the end records that may be selected, or nil for all.
-func (q *Selection) newSieve(rules uint32) *Sieve {
+// newFilter returns a sieve for the end records that may be selected, or nil for all.
+func (q *Selection) newFilter(rules uint32) *history.BlockFilter {
 	if q.NS == "" {
 		return nil
 	}
-	sv := NewSieve(Interest{NS: q.NS})
+	sv := history.NewBlockFilter(history.Interest{NS: q.NS})
 	if q.Service != nil {
-		sv.require(lease.ByService, *q.Service)
+		sv.Require(lease.ByService, *q.Service)
 	}
-	sv.requireIfSet(lease.ByOwner, q.Owner)
-	sv.requireIfSet(lease.ByParent, q.Parent)
+	sv.RequireIfSet(lease.ByOwner, q.Owner)
+	sv.RequireIfSet(lease.ByParent, q.Parent)
 	if rules >= core.PresenceRules { // else an end record has no tags, but may lead to a lease that has
 		for _, tag := range q.Tags {
-			sv.require(lease.ByTag, tag)
+			sv.Require(lease.ByTag, tag)
 		}
 	}
 	return sv
@@ -78,7 +79,7 @@ type IDScan struct {
 	began uint64 // revision at the first step
 	slot  uint32 // the next one of the slab
 	after string // the last id of the index
-	ends  endScan
+	ends  history.EndScan
 	brief Brief      // memory to reuse
 	spec  lease.Spec // likewise
 }
@@ -115,20 +116,20 @@ func (s *State) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
 	}
 	if sc.phase != inEnds {
 		if !s.stepLeases(sc, keepLease) {
-			sc.phase, sc.ends.sieve = inEnds, sc.newSieve(s.core.Rules)
+			sc.phase, sc.ends.Filter = inEnds, sc.newFilter(s.core.Rules)
 		}
 		return found, true
 	}
-	more = s.certificates.stepEnds(&sc.ends, func(c *certificate, isChild bool) {
+	more = s.history.ScanEnds(&sc.ends, func(c *history.End, isChild bool) {
 		if !sc.selectsGroup(c.NS, c.Service) {
 			return
 		}
-		if sc.brief = c.brief(); c.Revision <= sc.began && sc.WantsEnd != nil && !sc.WantsEnd(&sc.brief) {
+		if sc.brief = briefOfEnd(c); c.Revision <= sc.began && sc.WantsEnd != nil && !sc.WantsEnd(&sc.brief) {
 			return
 		}
 		slot, lives := s.leases.FindID(c.NS, c.ID)
 		switch {
-		case lives && s.leases.At(slot).Epoch <= sc.began, s.certificates.newest(c.NS, c.ID) != c:
+		case lives && s.leases.At(slot).Epoch <= sc.began, s.history.NewestEnd(c.NS, c.ID) != c:
 		case lives: // it may have come too late to be seen among the leases
 			keepLease(s.leases.At(slot))
 		default:
@@ -172,7 +173,7 @@ func (s *State) stepLeases(sc *IDScan, visit func(*lease.Live)) (more bool) {
 
 // IDCount returns the number of live leases and kept end records, which no IDScan of an unchanging
 // state exceeds.
-func (s *State) IDCount() int { return s.leases.Len() + len(s.certificates.byEpoch) }
+func (s *State) IDCount() int { return s.leases.Len() + s.history.CountEnds() }
 
 func (sc *IDScan) selectsGroup(ns, service string) bool {
 	return (sc.NS == "" || ns == sc.NS) && (sc.Service == nil || service == *sc.Service)
@@ -195,8 +196,8 @@ func (s *State) selectedStanding(sc *IDScan, ns, id string) Standing {
 	var b Brief
 	if slot, lives := s.leases.FindID(ns, id); lives {
 		b = s.briefOfLease(s.leases.At(slot), &sc.spec)
-	} else if c := s.certificates.newest(ns, id); c != nil {
-		b = c.brief()
+	} else if c := s.history.NewestEnd(ns, id); c != nil {
+		b = briefOfEnd(c)
 	}
 	if !sc.selects(&b) {
 		return Standing{}
@@ -214,7 +215,7 @@ func (s *State) briefOfLease(l *lease.Live, scratch *lease.Spec) Brief {
 	return b
 }
 
-func (c *certificate) brief() Brief {
+func briefOfEnd(c *history.End) Brief {
 	return Brief{
 		NS: c.NS, ID: c.ID, Service: c.Service, details: c.Details, EndedAt: c.At, Port: c.Port,
 		Standing: Standing{State: endStates[c.Cause], Failed: c.Failed}, WithParent: c.WithParent,
@@ -224,39 +225,3 @@ func (c *certificate) brief() Brief {
 // endStates has the state of an id after each cause. A takeover is the last kept end of an id only
 // if the end record of the next lease, a child, was forgotten first.
 var endStates = [...]lease.State{lease.CauseExpired: lease.Expired, lease.CauseLeft: lease.Left, lease.CauseEvicted: lease.Evicted, lease.CauseReplaced: lease.Left}
-
-// endScan is an unfinished scan of the kept end records.
-type endScan struct {
-	sieve *Sieve // nil for none
-	list  int    // index in certificates.lists
-	next  uint64 // epoch of the next record, 0 for the oldest
-	from  uint64 // its revision
-}
-
-// stepEnds visits the next end records. If the record at which it stopped was forgotten, it skips
-// those that it has visited of that list.
-func (k *certificates) stepEnds(sc *endScan, visit func(c *certificate, isChild bool)) (more bool) {
-	c := k.byEpoch[sc.next]
-	if c == nil {
-		c = k.lists[sc.list].oldest
-	}
-	var checked *endBlock
-	for left := browseStep; c != nil && left > 0; c, left = c.next, left-1 {
-		if b := c.block; b != checked && b.added == blockSize && sc.sieve != nil {
-			out, spent := sc.sieve.rulesOut(b, &b.summary)
-			if checked, left = b, left-spent; out {
-				c = b.last
-				continue
-			}
-		}
-		if c.Revision >= sc.from {
-			visit(c, sc.list == childEnds)
-		}
-	}
-	if c != nil {
-		sc.next, sc.from = c.Epoch, max(sc.from, c.Revision)
-		return true
-	}
-	*sc = endScan{sieve: sc.sieve, list: sc.list + 1}
-	return sc.list < len(k.lists)
-}

@@ -3,6 +3,7 @@ package registry
 import (
 	"math"
 
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -30,21 +31,21 @@ func (s *State) settleChild(slot uint32) {
 
 	s.core.NextRevision()
 	if l.State != lease.Held {
-		s.setLeaseState(slot, lease.Held, l.State, EventHeld)
+		s.setLeaseState(slot, lease.Held, l.State, history.EventHeld)
 		return
 	}
-	s.setLeaseState(slot, l.Resumes(), 0, EventReleased)
+	s.setLeaseState(slot, l.Resumes(), 0, history.EventReleased)
 	s.timer.Renew(slot, l.TTL) // its holder gets the time to renew it, too
 }
 
 // endOrphan ends a child for the cause of its parent's end. An event of the type replaced brings a
 // new lease, so the children of a parent that was taken over have left.
 func (s *State) endOrphan(slot uint32, parent uint64) {
-	how, kind := ending{cause: lease.CauseLeft, withParent: true}, EventLeft
-	if c := s.certificates.byEpoch[parent]; c != nil && c.Cause == lease.CauseExpired {
-		how.cause, how.overdueMS, how.stallMS, kind = lease.CauseExpired, uint32(min(c.OverdueMS, math.MaxUint32)), c.LeaderStallMS, EventExpired
+	how, kind := ending{cause: lease.CauseLeft, withParent: true}, history.EventLeft
+	if c := s.history.End(parent); c != nil && c.Cause == lease.CauseExpired {
+		how.cause, how.overdueMS, how.stallMS, kind = lease.CauseExpired, uint32(min(c.OverdueMS, math.MaxUint32)), c.LeaderStallMS, history.EventExpired
 	} else if c != nil && c.Cause == lease.CauseEvicted {
-		how.cause, how.evictedBy, kind = lease.CauseEvicted, c.EvictedBy, EventEvicted
+		how.cause, how.evictedBy, kind = lease.CauseEvicted, c.EvictedBy, history.EventEvicted
 	} else if c != nil {
 		how.failed, how.reason = c.Failed, c.Reason
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/policy"
@@ -188,7 +189,7 @@ func FuzzDecodeEvent(f *testing.F) {
 		f.Add(uint64(i)+1, string(b.r.events.at(i).record))
 	}
 	f.Fuzz(func(t *testing.T, revision uint64, data string) {
-		record := eventRecord(data)
+		record := history.eventRecord(data)
 		ev, err := record.decode(revision)
 		if err != nil {
 			return
@@ -197,7 +198,7 @@ func FuzzDecodeEvent(f *testing.F) {
 		if h.ns != ev.NS || h.id != ev.ID || h.kind != ev.Type || h.wall != ev.At {
 			t.Fatalf("head %+v of %+v", h, ev)
 		}
-		again, err := eventRecord(appendEvent(nil, &ev, h.cluster)).decode(revision)
+		again, err := history.eventRecord(history.appendEvent(nil, &ev, h.cluster)).decode(revision)
 		if err != nil || !reflect.DeepEqual(again, ev) {
 			t.Fatalf("%+v becomes %+v, %v", ev, again, err)
 		}
@@ -208,7 +209,7 @@ func FuzzDecodeEvent(f *testing.F) {
 // Either the load fails, or the state can be used.
 func FuzzLoad(f *testing.F) {
 	s := newState()
-	s.apply(Position{1, 1}, &Entry{Proposer: "n1", Commands: []Command{&Serve{Term: 1, Retention: Retention{EventMax: 1}}, &Grant{NS: "a", ID: "x", TTL: 500, Key: "k"}, &Evict{NS: "a", ID: "x"}, typicalGrant(1, 500)}})
+	s.apply(Position{1, 1}, &Entry{Proposer: "n1", Commands: []Command{&Serve{Term: 1, Retention: Retention{History: history.Limits{EventMax: 1}}}, &Grant{NS: "a", ID: "x", TTL: 500, Key: "k"}, &Evict{NS: "a", ID: "x"}, typicalGrant(1, 500)}})
 	s.apply(Position{2, 1}, &Entry{Commands: []Command{&Renew{Beats: Beats{}.Append(3, 2)}}})
 	var args [][]byte
 	s.Flush(func(_ record.Kind, key, value []byte) { args = append(args, key, value) })

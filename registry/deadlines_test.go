@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -110,7 +111,7 @@ func TestSilentLeaseIsDueAfterItsTTLAndMargin(t *testing.T) {
 			t.Errorf("age %d, overdue %d, want %d, %d", b.AgeMS, b.OverdueMS, tt.ttl+late, late)
 		}
 		r, ev := c.applyOne(x)
-		if r.Affected != 1 || ev.Type != EventExpired || ev.EndRecord.OverdueMS != uint64(late) || ev.EndRecord.Cause != lease.CauseExpired {
+		if r.Affected != 1 || ev.Type != history.EventExpired || ev.EndRecord.OverdueMS != uint64(late) || ev.EndRecord.Cause != lease.CauseExpired {
 			t.Errorf("burial: %+v, %+v", r, ev)
 		}
 		if expiry.Audit(c.r.expiry).Scheduled != 0 {

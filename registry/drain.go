@@ -2,6 +2,7 @@ package registry
 
 import (
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -22,17 +23,17 @@ func (s *State) applyKeptDrain(l *lease.Lease) {
 }
 
 // updateEvent returns the type of the event for a change of a live lease.
-func updateEvent(before, after *lease.Lease) EventType {
+func updateEvent(before, after *lease.Lease) history.EventType {
 	if !before.Drains() && after.Drains() {
-		return EventDraining
+		return history.EventDraining
 	}
-	return EventUpdated
+	return history.EventUpdated
 }
 
 // inheritsDrain reports whether a new lease begins drained. The lease that it replaces has ended by now.
 func (s *State) inheritsDrain(c *Grant) bool {
 	if c.Continues != 0 {
-		if earlier := s.certificates.ofEpoch(c.NS, c.ID, c.Continues); earlier != nil && earlier.drained {
+		if earlier := s.history.EndOfEpoch(c.NS, c.ID, c.Continues); earlier != nil && earlier.Drained {
 			return true
 		}
 	}

@@ -10,13 +10,14 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // newEndsBench returns a bench at a rules level that keeps so many end records in each list.
 func newEndsBench(t testing.TB, level, most uint32) *bench {
 	b := newBench(t)
-	b.entry(&SetRules{Level: level}, &Serve{Term: 1, ClusterID: "c", Retention: Retention{CertificateMax: most}})
+	b.entry(&SetRules{Level: level}, &Serve{Term: 1, ClusterID: "c", Retention: Retention{History: history.Limits{EndMax: most}}})
 	return b
 }
 
@@ -28,7 +29,7 @@ func (b *bench) come(ns, id string, spec lease.Spec, failed bool) {
 }
 
 func (b *bench) keeps(ns, id string) bool {
-	_, kept := b.r.Certificate(ns, id)
+	_, kept := b.r.History().EndRecord(ns, id)
 	return kept
 }
 
@@ -93,7 +94,7 @@ func TestVisitsLeaveMostOfAListToTheDeathsOfAnotherNamespace(t *testing.T) {
 
 func TestLargeEndRecordsPushOutTheirOwnKind(t *testing.T) {
 	b := newEndsBench(t, core.EndShareRules, 0)
-	b.r.certificates.lists[plainEnds].detailBytes = maxDetailBytes - 100_000
+	b.r.certificates.lists[history.plainEnds].detailBytes = history.maxDetailBytes - 100_000
 	for i := range 20 {
 		b.come("shop", fmt.Sprint("pay", i), lease.Spec{Service: "pay"}, true)
 	}
@@ -131,7 +132,9 @@ func modelVictim(ends []weighedEnd) int {
 			if e.ns != of.ns || !wholeNS && e.queue != of.queue {
 				continue
 			}
-			if slices.ContainsFunc(ends, func(o weighedEnd) bool { return o.ns == e.ns && o.queue == e.queue && o.queue != visits && o.died }) {
+			if slices.ContainsFunc(ends, func(o weighedEnd) bool {
+				return o.ns == e.ns && o.queue == e.queue && o.queue != history.visits && o.died
+			}) {
 				sum += e.size
 			} else {
 				sum += e.size * routine
@@ -143,13 +146,13 @@ func modelVictim(ends []weighedEnd) int {
 	for _, e := range ends {
 		own := slices.DeleteFunc(slices.Clone(ends), func(o weighedEnd) bool { return o.ns != e.ns })
 		if e == slices.MaxFunc(own, func(a, b weighedEnd) int {
-			return cmp.Compare(weigh(a, false, routineWithin), weigh(b, false, routineWithin))
+			return cmp.Compare(weigh(a, false, history.routineWithin), weigh(b, false, history.routineWithin))
 		}) {
 			candidates = append(candidates, e)
 		}
 	}
 	return slices.Index(ends, slices.MaxFunc(candidates, func(a, b weighedEnd) int {
-		return cmp.Compare(weigh(a, true, routineAcross), weigh(b, true, routineAcross))
+		return cmp.Compare(weigh(a, true, history.routineAcross), weigh(b, true, history.routineAcross))
 	}))
 }
 
@@ -168,10 +171,10 @@ func TestEndRecordsGiveWayAsInTheModel(t *testing.T) {
 			e := weighedEnd{
 				ns: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "ns"), id: fmt.Sprint(rapid.IntRange(0, 9).Draw(rt, "id")),
 				queue: spec.Service, epoch: b.r.core.Revision + 1, died: rapid.Bool().Draw(rt, "died"),
-				size: uint64(endWeight + len(spec.Details())),
+				size: uint64(history.endWeight + len(spec.Details())),
 			}
 			if spec.Owner != "" {
-				e.queue = visits
+				e.queue = history.visits
 			}
 			b.come(e.ns, e.id, spec, e.died)
 			if ends = append(ends, e); len(ends) > most {
@@ -181,7 +184,7 @@ func TestEndRecordsGiveWayAsInTheModel(t *testing.T) {
 			if i == reloadAt {
 				b.reload()
 			}
-			lost := slices.ContainsFunc(ends, func(e weighedEnd) bool { _, kept := b.r.EndRecordOf(e.epoch); return !kept })
+			lost := slices.ContainsFunc(ends, func(e weighedEnd) bool { _, kept := b.r.History().EndRecordOf(e.epoch); return !kept })
 			if lost || b.r.IDCount() != len(ends) {
 				rt.Fatalf("%d records are kept, want %+v", b.r.IDCount(), ends)
 			}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
@@ -28,17 +29,17 @@ func (b *bench) limit(r Retention) {
 }
 
 func TestEventsAreForgotten(t *testing.T) {
-	each := eventRecord(strings.Repeat("x", 30)).weight() // at least that
+	each := history.eventRecord(strings.Repeat("x", 30)).weight() // at least that
 	for name, tt := range map[string]struct {
 		limits      Retention
 		least, most int // of ten events, one a second
 	}{
 		"by default":     {Retention{}, 10, 10},
-		"by number":      {Retention{EventMax: 3}, 3, 3},
-		"by age":         {Retention{EventMS: 4000}, 5, 5},
-		"by weight":      {Retention{EventBytes: 4 * each}, 2, 4},
-		"none can stay":  {Retention{EventBytes: 1}, 0, 0},
-		"the least wins": {Retention{EventMax: 5, EventMS: 1000, EventBytes: 10 * each}, 2, 2},
+		"by number":      {Retention{History: history.Limits{EventMax: 3}}, 3, 3},
+		"by age":         {Retention{History: history.Limits{EventMS: 4000}}, 5, 5},
+		"by weight":      {Retention{History: history.Limits{EventBytes: 4 * each}}, 2, 4},
+		"none can stay":  {Retention{History: history.Limits{EventBytes: 1}}, 0, 0},
+		"the least wins": {Retention{History: history.Limits{EventMax: 5, EventMS: 1000, EventBytes: 10 * each}}, 2, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
@@ -52,7 +53,7 @@ func TestEventsAreForgotten(t *testing.T) {
 			}
 			last := uint64(10 - len(kept)) // the newest forgotten
 			for after := range uint64(11) {
-				if _, ok := b.r.EventsAfter(after, 1); ok != (after >= last) {
+				if _, ok := b.r.History().EventsAfter(after, 1); ok != (after >= last) {
 					t.Errorf("%v are kept, and events after %d are said to be: %v", kept, after, ok)
 				}
 			}
@@ -66,8 +67,8 @@ func TestEventsAreForgotten(t *testing.T) {
 func TestForgettingEventsKeepsUp(t *testing.T) {
 	b := newBench(t)
 	const room = 1 << 20
-	b.limit(Retention{EventBytes: room})
-	for i := range 3 * forgetFloor {
+	b.limit(Retention{History: history.Limits{EventBytes: room}})
+	for i := range 3 * history.ForgetFloor {
 		b.grant(fmt.Sprint(i))
 	}
 	heavy := lease.Spec{Address: strings.Repeat("a", 50_000)}
@@ -86,7 +87,7 @@ func TestForgettingEventsKeepsUp(t *testing.T) {
 
 func TestForgettingEventsIsBounded(t *testing.T) {
 	b := newBench(t)
-	const n = 2*forgetFloor + 10
+	const n = 2*history.ForgetFloor + 10
 	for i := range n {
 		b.grant(fmt.Sprint(i))
 	}
@@ -97,12 +98,12 @@ func TestForgettingEventsIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.r = again
-	for _, want := range []int{n - forgetFloor, n - 2*forgetFloor, 1} {
-		b.limit(Retention{EventMax: 1})
+	for _, want := range []int{n - history.ForgetFloor, n - 2*history.ForgetFloor, 1} {
+		b.limit(Retention{History: history.Limits{EventMax: 1}})
 		if got := b.r.events.count; got != want {
 			t.Errorf("%d events are left, want %d", got, want)
 		}
-		if oldest := b.r.OldestEvent(); oldest != uint64(n-want)+1 {
+		if oldest := b.r.History().OldestEvent(); oldest != uint64(n-want)+1 {
 			t.Errorf("the oldest of %d is %d", want, oldest)
 		}
 	}
@@ -113,12 +114,12 @@ func TestForgettingEventsIsBounded(t *testing.T) {
 // freed.
 func TestEventSlotsGoRound(t *testing.T) {
 	b := newBench(t)
-	b.r.events.first = eventSlots - eventChunk - 10
-	b.limit(Retention{EventMax: eventChunk + 5})
-	for i := range 4 * eventChunk {
+	b.r.events.first = history.eventSlots - history.eventChunk - 10
+	b.limit(Retention{History: history.Limits{EventMax: history.eventChunk + 5}})
+	for i := range 4 * history.eventChunk {
 		b.grant(fmt.Sprint("id", i%300))
 	}
-	if b.r.events.first > 4*eventChunk || len(b.r.events.chunks) > 3 {
+	if b.r.events.first > 4*history.eventChunk || len(b.r.events.chunks) > 3 {
 		t.Errorf("the oldest is in slot %d, of %d chunks", b.r.events.first, len(b.r.events.chunks))
 	}
 	b.check()
@@ -128,7 +129,7 @@ func TestEventSlotsGoRound(t *testing.T) {
 // and then forgotten is deleted.
 func TestFlushOfForgottenEvents(t *testing.T) {
 	b := newBench(t)
-	b.limit(Retention{EventMax: 2})
+	b.limit(Retention{History: history.Limits{EventMax: 2}})
 	flush := func() (put, gone int) {
 		b.r.Flush(func(kind record.Kind, _, value []byte) {
 			switch {
@@ -157,7 +158,7 @@ func TestFlushOfForgottenEvents(t *testing.T) {
 func TestLoadRefusesEvents(t *testing.T) {
 	image := func() *disk {
 		b := newBench(t)
-		b.limit(Retention{EventMax: 3})
+		b.limit(Retention{History: history.Limits{EventMax: 3}})
 		for i := range 5 {
 			b.grant(fmt.Sprint(i))
 		}
@@ -196,13 +197,13 @@ func TestLoadRefusesEvents(t *testing.T) {
 // earlier returns the record of an event whose wall stamp is earlier.
 func earlier(t *testing.T, value []byte) []byte {
 	t.Helper()
-	encoded := eventRecord(value[1:])
+	encoded := history.eventRecord(value[1:])
 	ev, err := encoded.decode(4)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ev.At -= 100_000
-	return appendEvent([]byte{record.Version}, &ev, encoded.head().cluster)
+	return history.appendEvent([]byte{record.Version}, &ev, encoded.head().cluster)
 }
 
 // The digests of two replicas differ if they forgot different events, even if they keep
@@ -210,7 +211,7 @@ func earlier(t *testing.T, value []byte) []byte {
 func TestDigestOfWhatWasForgotten(t *testing.T) {
 	s := newState()
 	before := s.Digest()
-	for _, d := range []dropped{{1, 0}, {0, 1}} {
+	for _, d := range []history.dropped{{revision: 1, wall: 0}, {revision: 0, wall: 1}} {
 		if s.events.dropped = d; s.Digest() == before {
 			t.Errorf("%+v does not show in the digest", d)
 		}

@@ -7,6 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -32,7 +33,7 @@ func drawFailures(t *rapid.T, revision uint64) []Command {
 }
 
 // wantLogged checks that the event log has the events as Apply returned them.
-func (b *bench) wantLogged(events []Event) {
+func (b *bench) wantLogged(events []history.Event) {
 	b.t.Helper()
 	for _, want := range events {
 		got, err := b.r.events.at(b.r.events.indexAfter(want.Revision - 1)).record.decode(want.Revision)
@@ -55,7 +56,7 @@ func TestFailureReachesChildrenAndSurvivesRestart(t *testing.T) {
 	b.reload()
 	b.wantLogged(events)
 	for _, id := range []string{"p", "c"} {
-		if c, _ := b.r.Certificate("ns", id); c.Cause != lease.CauseLeft || !c.Died() || c.Reason != "exit code 7" {
+		if c, _ := b.r.History().EndRecord("ns", id); c.Cause != lease.CauseLeft || !c.Died() || c.Reason != "exit code 7" {
 			t.Errorf("the end record of %s is %+v", id, c)
 		}
 	}
@@ -70,7 +71,7 @@ func TestFailuresFlapAsSoonAsExpiries(t *testing.T) {
 		for range 3 {
 			b.entry(&Leave{NS: "ns", ID: "a", Epoch: b.grant("a"), Failed: failed})
 		}
-		if got := b.r.Flapping("ns", "a", b.r.core.ClusterMS); got != failed {
+		if got := b.r.History().Flapping("ns", "a", b.r.core.ClusterMS); got != failed {
 			t.Errorf("failed = %t: flapping = %t after three leaves", failed, got)
 		}
 	}
@@ -114,7 +115,7 @@ func TestCheckLastsWhileTheLeaseDrains(t *testing.T) {
 	}
 	b.wantEvents("evicted a", &Evict{NS: "ns", ID: "a"})
 	reload()
-	ended, _ := b.r.Certificate("ns", "a")
+	ended, _ := b.r.History().EndRecord("ns", "a")
 	if spec, _ := ended.Spec(); spec.Check != critical {
 		t.Errorf("the end record has the check %+v", spec.Check)
 	}
@@ -126,7 +127,7 @@ func TestPingedIsStored(t *testing.T) {
 	b.mustGrant(&Grant{NS: "ns", ID: "b", TTL: 500, Spec: lease.Spec{Pinged: true}})
 	b.reload()
 	b.wantLogged(events)
-	ended, _ := b.r.Certificate("ns", "a")
+	ended, _ := b.r.History().EndRecord("ns", "a")
 	spec, _ := ended.Spec()
 	if l, _ := b.r.Leases().Get("ns", "b"); !l.Spec.Pinged || !spec.Pinged {
 		t.Errorf("the lease has %+v, the end record %+v", l.Spec, spec)

@@ -7,11 +7,12 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 func TestFlapping(t *testing.T) {
 	type step struct {
-		kind  EventType
+		kind  history.EventType
 		after uint64 // minutes
 	}
 	for name, tt := range map[string]struct {
@@ -20,20 +21,20 @@ func TestFlapping(t *testing.T) {
 		want  bool
 	}{
 		"nothing":                  {nil, 0, false},
-		"one expiry":               {[]step{{EventExpired, 0}}, 0, false},
-		"two at once":              {[]step{{EventExpired, 0}, {EventExpired, 0}}, 0, true},
-		"two, minutes apart":       {[]step{{EventExpired, 0}, {EventExpired, 5}}, 0, false},
-		"three, minutes apart":     {[]step{{EventExpired, 0}, {EventExpired, 5}, {EventExpired, 5}}, 0, true},
-		"three take-overs":         {[]step{{EventReplaced, 0}, {EventReplaced, 0}, {EventReplaced, 0}}, 0, false},
-		"four of leaves and those": {[]step{{EventReplaced, 0}, {EventLeft, 0}, {EventReplaced, 0}, {EventLeft, 0}}, 0, true},
-		"an operator's doing":      {[]step{{EventEvicted, 0}, {EventEvicted, 0}, {EventEvicted, 0}}, 0, false},
-		"below 2,000 it goes on":   {[]step{{EventExpired, 0}, {EventExpired, 0}}, 20, true},
-		"until 750":                {[]step{{EventExpired, 0}, {EventExpired, 0}}, 22, false},
-		"and then starts anew":     {[]step{{EventExpired, 0}, {EventExpired, 0}, {EventExpired, 22}}, 0, false},
-		"an event that is no flap": {[]step{{EventExpired, 0}, {EventExpired, 0}, {EventUpdated, 1}}, 20, true},
+		"one expiry":               {[]step{{history.EventExpired, 0}}, 0, false},
+		"two at once":              {[]step{{history.EventExpired, 0}, {history.EventExpired, 0}}, 0, true},
+		"two, minutes apart":       {[]step{{history.EventExpired, 0}, {history.EventExpired, 5}}, 0, false},
+		"three, minutes apart":     {[]step{{history.EventExpired, 0}, {history.EventExpired, 5}, {history.EventExpired, 5}}, 0, true},
+		"three take-overs":         {[]step{{history.EventReplaced, 0}, {history.EventReplaced, 0}, {history.EventReplaced, 0}}, 0, false},
+		"four of leaves and those": {[]step{{history.EventReplaced, 0}, {history.EventLeft, 0}, {history.EventReplaced, 0}, {history.EventLeft, 0}}, 0, true},
+		"an operator's doing":      {[]step{{history.EventEvicted, 0}, {history.EventEvicted, 0}, {history.EventEvicted, 0}}, 0, false},
+		"below 2,000 it goes on":   {[]step{{history.EventExpired, 0}, {history.EventExpired, 0}}, 20, true},
+		"until 750":                {[]step{{history.EventExpired, 0}, {history.EventExpired, 0}}, 22, false},
+		"and then starts anew":     {[]step{{history.EventExpired, 0}, {history.EventExpired, 0}, {history.EventExpired, 22}}, 0, false},
+		"an event that is no flap": {[]step{{history.EventExpired, 0}, {history.EventExpired, 0}, {history.EventUpdated, 1}}, 20, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var p penalty
+			var p history.penalty
 			for _, s := range tt.steps {
 				p = p.decayed(s.after * 60_000).afterEvent(s.kind)
 			}
@@ -45,15 +46,15 @@ func TestFlapping(t *testing.T) {
 }
 
 func TestPenaltyHasACeiling(t *testing.T) {
-	var p penalty
+	var p history.penalty
 	for range 100 {
-		p = p.afterEvent(EventExpired)
+		p = p.afterEvent(history.EventExpired)
 	}
 	const hour = 60 * 60_000
-	if p.points != pointsMax || !p.decayed(hour-1).flapping || p.decayed(hour+hour/60).flapping {
+	if p.points != history.pointsMax || !p.decayed(hour-1).flapping || p.decayed(hour+hour/60).flapping {
 		t.Errorf("%+v", p)
 	}
-	if left := p.decayed(math.MaxUint64); left != (penalty{}) {
+	if left := p.decayed(math.MaxUint64); left != (history.penalty{}) {
 		t.Errorf("%+v after all time", left)
 	}
 }
@@ -61,9 +62,9 @@ func TestPenaltyHasACeiling(t *testing.T) {
 // The integer arithmetic differs from the exact decay by less than a hundredth.
 func TestPenaltyHalves(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		p := penalty{points: rapid.Uint16Max(pointsMax).Draw(t, "points")}
-		ms := rapid.Uint64Range(0, 10*pointsHalfMS).Draw(t, "ms")
-		want := float64(p.points) * math.Exp2(-float64(ms)/pointsHalfMS)
+		p := history.penalty{points: rapid.Uint16Max(history.pointsMax).Draw(t, "points")}
+		ms := rapid.Uint64Range(0, 10*history.pointsHalfMS).Draw(t, "ms")
+		want := float64(p.points) * math.Exp2(-float64(ms)/history.pointsHalfMS)
 		if got := float64(p.decayed(ms).points); math.Abs(got-want) > 1+float64(p.points)/100 {
 			t.Fatalf("%d points after %d ms: %g, want %g", p.points, ms, got, want)
 		}
@@ -98,14 +99,14 @@ func TestFlapsOfAnID(t *testing.T) {
 	}{
 		{"ns", "wild", now, true},
 		{"ns", "wild", now - 2000, true},
-		{"ns", "wild", now + pointsHalfMS, true},
-		{"ns", "wild", now + 3*pointsHalfMS, false},
+		{"ns", "wild", now + history.pointsHalfMS, true},
+		{"ns", "wild", now + 3*history.pointsHalfMS, false},
 		{"ns", "calm", now, false},
 		{"ns", "slow", now, false},
 		{"ns", "nobody", now, false},
 		{"other", "wild", now, false},
 	} {
-		if got := b.r.Flapping(tt.ns, tt.id, tt.now); got != tt.want {
+		if got := b.r.History().Flapping(tt.ns, tt.id, tt.now); got != tt.want {
 			t.Errorf("%s of %s flaps at %d: %v", tt.id, tt.ns, tt.now, got)
 		}
 	}
@@ -134,12 +135,12 @@ func TestFlapsAfterALoad(t *testing.T) {
 			t.Errorf("penalty after event %d: %+v, was %+v", i, got, want)
 		}
 	}
-	if !again.Flapping("ns", "wild", now) {
+	if !again.History().Flapping("ns", "wild", now) {
 		t.Error("does not flap after a load")
 	}
-	b.limit(Retention{EventMax: 1})
+	b.limit(Retention{History: history.Limits{EventMax: 1}})
 	b.grant("other")
-	if b.r.Flapping("ns", "wild", now) {
+	if b.r.History().Flapping("ns", "wild", now) {
 		t.Error("flaps without an event")
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/tables"
@@ -72,7 +73,7 @@ func TestDeclaredIDsKeepTheirNewestEnd(t *testing.T) {
 			"wait": func(r *rapid.T) {
 				both(func(b *bench) { b.passTime(41 * 24 * time.Hour) })
 				for _, c := range b.r.certificates.byEpoch {
-					if !declared[c.ID] || b.r.certificates.newest("ns", c.ID) != c {
+					if !declared[c.ID] || b.r.history.NewestEnd("ns", c.ID) != c {
 						r.Fatalf("an end of %s is still kept", c.ID)
 					}
 				}
@@ -89,7 +90,7 @@ func TestDeclaredIDsKeepTheirNewestEnd(t *testing.T) {
 					r.Fatalf("the replicas differ, or the audit fails: %v", err)
 				}
 				for id, revision := range owed {
-					if c, _ := b.r.Certificate("ns", id); c.Revision != revision {
+					if c, _ := b.r.History().EndRecord("ns", id); c.Revision != revision {
 						r.Fatalf("%s has the end %d, want %d", id, c.Revision, revision)
 					}
 				}
@@ -106,8 +107,8 @@ func TestEndRecordKnowsWhenItsLeaseBegan(t *testing.T) {
 	b.beat(parent, 1)
 	b.entry(&Leave{NS: "ns", ID: "web", Epoch: l.Epoch})
 	b.reload()
-	var ch Change
-	if (KeptEnd{record: b.r.certificates.byEpoch[l.Epoch]}).Read(&ch); ch.Before.GrantedAt != l.GrantedAt {
+	var ch history.Change
+	if (history.KeptEnd{record: b.r.history.End(l.Epoch)}).Read(&ch); ch.Before.GrantedAt != l.GrantedAt {
 		t.Errorf("granted at %d, want %d", ch.Before.GrantedAt, l.GrantedAt)
 	}
 }

@@ -8,14 +8,15 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
-func outlineOf(l *lease.Lease) Outline {
+func outlineOf(l *lease.Lease) history.Outline {
 	if l == nil {
-		return Outline{}
+		return history.Outline{}
 	}
-	return Outline{traitsOf(l.State, l.Spec.Address != "" || l.Spec.Port != 0, new(l.Spec.Relations())), l.Spec.Service, l.Epoch, l.Revision, l.GrantedAt}
+	return history.Outline{Traits: history.traitsOf(l.State, l.Spec.Address != "" || l.Spec.Port != 0, new(l.Spec.Relations())), Service: l.Spec.Service, Epoch: l.Epoch, Revision: l.Revision, GrantedAt: l.GrantedAt}
 }
 
 // drawTiedCommand returns a command whose event has the parts that rules level 3 adds.
@@ -37,24 +38,24 @@ func drawTiedCommand(rt *rapid.T, b *bench) Command {
 func TestCensusAgreesWithTheDecodedRecords(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		b := newBenchAt(t, &SetRules{Level: core.LatestRules})
-		b.entry(&Serve{Term: b.at.Term, ClusterID: b.r.ClusterID(), Retention: Retention{EventMax: rapid.Uint32Range(1, 20).Draw(rt, "events")}})
+		b.entry(&Serve{Term: b.at.Term, ClusterID: b.r.ClusterID(), Retention: Retention{History: history.Limits{EventMax: rapid.Uint32Range(1, 20).Draw(rt, "events")}}})
 		for range 20 {
 			b.entry(drawCommand(rt, b.r.Revision()), drawTiedCommand(rt, b))
 		}
-		c := NewCensus(b.r.CensusMark())
+		c := history.NewSnapshot(b.r.History().Mark())
 		for done := false; !done; {
 			done, _ = c.Step(b.r)
 		}
 		c.Finish()
 
-		live := make(map[uint64]Traits)
+		live := make(map[uint64]history.Traits)
 		for _, l := range c.Leases {
 			live[l.Epoch] = l.Traits
 		}
-		var got Change
+		var got history.Change
 		for i, kept := range c.Events {
 			ev := b.r.events.event(i)
-			want := Change{Revision: ev.Revision, NS: ev.NS, ID: ev.ID, At: ev.At, Before: outlineOf(ev.Before), After: outlineOf(ev.Lease)}
+			want := history.Change{Revision: ev.Revision, NS: ev.NS, ID: ev.ID, At: ev.At, Before: outlineOf(ev.Before), After: outlineOf(ev.Lease)}
 			last := cmp.Or(ev.Before, ev.Lease)
 			want.Renewed = last.Seq > 0
 			if end := ev.EndRecord; end != nil {
@@ -72,7 +73,7 @@ func TestCensusAgreesWithTheDecodedRecords(t *testing.T) {
 			rt.Fatalf("%d leases, want %d", len(live), b.r.Leases().Len())
 		}
 		for _, kept := range slices.Concat(c.Ends[:]...) {
-			end, _ := b.r.EndRecordOf(kept.Epoch)
+			end, _ := b.r.History().EndRecordOf(kept.Epoch)
 			spec, _ := end.Spec()
 			_, wall := kept.Time()
 			if kept.Read(&got); got.Revision > c.Base || got.Died != end.Died() || wall != end.At || got.Before.Traits != outlineOf(&lease.Lease{State: lease.Alive, Spec: spec}).Traits {

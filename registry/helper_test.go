@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/lock"
 	"github.com/rollcall/rollcall/registry/mail"
@@ -79,7 +80,7 @@ func (b *bench) entry(commands ...Command) Outcome {
 }
 
 // applyOne applies one command and returns its result and its event, if any.
-func (b *bench) applyOne(c Command) (Result, *Event) {
+func (b *bench) applyOne(c Command) (Result, *history.Event) {
 	b.t.Helper()
 	out := b.entry(c)
 	switch len(out.Events) {
@@ -147,7 +148,7 @@ func audit(s *State) error {
 }
 
 // auditEvents checks that the event log finds its events.
-func auditEvents(g *eventLog) error {
+func auditEvents(g *history.eventLog) error {
 	last := make(map[core.Identity]int)
 	weight := uint64(0)
 	for i := range g.count {
@@ -201,7 +202,7 @@ func (s *State) recount() (sum uint64) {
 	sum += s.owners.Digest()
 	for i := range s.events.count {
 		e := s.events.at(i)
-		sum += digestEvent(e.revision, e.record)
+		sum += history.digestEvent(e.revision, e.record)
 	}
 	for _, t := range s.topics {
 		sum += t.Digest()
@@ -296,17 +297,19 @@ func drawCommand(t *rapid.T, revision uint64) Command {
 
 func drawRetention(t *rapid.T) Retention {
 	r := drawEventRetention(t)
-	r.CertificateMS = rapid.SampledFrom([]uint64{0, 20_000, 5000}).Draw(t, "age")
-	r.CertificateMax = rapid.Uint32Range(0, 6).Draw(t, "number")
+	r.History.EndMS = rapid.SampledFrom([]uint64{0, 20_000, 5000}).Draw(t, "age")
+	r.History.EndMax = rapid.Uint32Range(0, 6).Draw(t, "number")
 	r.Mail = drawMailLimits(t)
 	return r
 }
 
 func drawEventRetention(t *rapid.T) Retention {
 	return Retention{
-		EventMS:    rapid.SampledFrom([]uint64{0, 0, 20_000, 5000}).Draw(t, "age of events"),
-		EventMax:   rapid.Uint32Range(0, 6).Draw(t, "number of events"),
-		EventBytes: rapid.SampledFrom([]uint64{0, 0, 1000, 300}).Draw(t, "bytes of events"),
+		History: history.Limits{
+			EventMS:    rapid.SampledFrom([]uint64{0, 0, 20_000, 5000}).Draw(t, "age of events"),
+			EventMax:   rapid.Uint32Range(0, 6).Draw(t, "number of events"),
+			EventBytes: rapid.SampledFrom([]uint64{0, 0, 1000, 300}).Draw(t, "bytes of events"),
+		},
 	}
 }
 

@@ -66,7 +66,7 @@ func TestReplicasAgreeOnACascadeOfHiddenChildrenAcrossLoads(t *testing.T) {
 		t.Errorf("%d of %d children are held", len(held), len(txn.Then))
 	}
 	apply(&Leave{NS: "ns", ID: "p", Epoch: parent.Epoch})
-	if end, _ := loaded.r.Certificate(hiddenPrefix+"ns", "c0"); loaded.r.Leases().Len() != 0 || !end.WithParent {
+	if end, _ := loaded.r.History().EndRecord(hiddenPrefix+"ns", "c0"); loaded.r.Leases().Len() != 0 || !end.WithParent {
 		t.Errorf("%d leases are left, and a child has the end record %+v", loaded.r.Leases().Len(), end)
 	}
 }

@@ -3,96 +3,16 @@ package registry
 import (
 	"cmp"
 	"slices"
-	"sort"
 	"strings"
 	"time"
 
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
-
-// event returns a kept event.
-func (g *eventLog) event(index int) Event {
-	e := g.at(index)
-	return KeptEvent{e.record, e.revision}.Event()
-}
-
-// EventsAfter returns the kept events after a revision (0: since the cluster began),
-// oldest first and at most limit of them. kept is false if an event after that revision
-// is no longer kept.
-func (s *State) EventsAfter(after uint64, limit int) (events []Event, kept bool) {
-	g := &s.events
-	after = s.effectiveRevision(after)
-	if after < g.dropped.revision {
-		return nil, false
-	}
-	i := g.indexAfter(after)
-	for end := min(g.count, i+max(0, limit)); i < end; i++ {
-		events = append(events, g.event(i))
-	}
-	return events, true
-}
-
-// OldestEvent returns the revision of the oldest kept event. If no event is kept, it is the
-// first revision after the newest forgotten event.
-func (s *State) OldestEvent() uint64 {
-	if g := &s.events; g.count > 0 {
-		return g.at(0).revision
-	}
-	return s.events.dropped.revision + 1
-}
-
-// History returns the kept events of an id over all its epochs, newest first and at most
-// limit of them. With a revision other than 0 only earlier events are returned.
-func (s *State) History(ns, id string, before uint64, limit int) (events []Event) {
-	g := &s.events
-	for i := g.newestBefore(before, ns, id); i >= 0 && len(events) < limit; i = g.previous(i) {
-		events = append(events, g.event(i))
-	}
-	return events
-}
-
-// lastAt returns the index of the newest event at or before a wall time, -1 for none. The
-// times of events rise, except where a clock was wrong (see nextWall). If there is such an
-// event, lastAt searches them one by one.
-func (g *eventLog) lastAt(wall int64) int {
-	later := func(i int) bool { return g.at(i).record.head().wall > wall }
-	if g.stepsBack == 0 {
-		return sort.Search(g.count, later) - 1
-	}
-	i := g.count - 1
-	for i >= 0 && later(i) {
-		i--
-	}
-	return i
-}
-
-// RevisionAt returns the revision that ListAt needs to answer for a wall time, in Unix
-// milliseconds. It is the revision of the last event at or before that time. For a time
-// before the first event ever it is the revision at which the cluster began, and for the
-// time of the last entry or later the revision of the registry. (Changes of mailboxes have
-// no time here.) kept is false if the event was forgotten, unless it is the newest
-// forgotten one, after which all events are kept.
-func (s *State) RevisionAt(wall int64) (revision uint64, kept bool) {
-	g := &s.events
-	if wall >= s.core.Wall {
-		return s.core.Revision, true
-	}
-	switch i := g.lastAt(wall); {
-	case i >= 0:
-		return g.at(i).revision, true
-	case g.dropped.revision == s.first:
-		return s.first, true
-	}
-	return g.dropped.revision, wall >= g.dropped.wall
-}
 
 // changedMax is how many of the leases that changed since the revision one page of ListAt
 // looks at.
 const changedMax = 2000
-
-// eventsAtOnce is how many events one step of a PageAt reads. That takes about a
-// millisecond, in which the replica is locked and nothing can be written.
-const eventsAtOnce = 4096
 
 // ListAt answers a query as of a revision. kept is false if an event after that revision
 // is no longer kept. In the leases Seq, Renewals, Missed, RenewedAt and Slot are zero,
@@ -114,7 +34,7 @@ func (s *State) ListAt(q Query, revision uint64) (page Page, kept bool) {
 // release the lock between two steps.
 type PageAt struct {
 	query    Query
-	sieve    *Sieve
+	filter   *history.BlockFilter
 	revision uint64
 	read     uint64   // events up to this revision were read
 	former   []former // the first ids (by name) that changed since; sorted when all events were read
@@ -124,10 +44,10 @@ type PageAt struct {
 // NewPageAt begins a page as of a revision.
 func NewPageAt(q Query, revision uint64) *PageAt {
 	q.Flapping = nil
-	sv := NewSieve(Interest{NS: q.NS, Service: q.Service, Prefix: q.Prefix, Tags: q.Tags})
-	sv.requireIfSet(lease.ByOwner, q.Owner)
-	sv.requireIfSet(lease.ByParent, q.Parent)
-	return &PageAt{query: q, sieve: sv, revision: revision, read: revision}
+	sv := history.NewBlockFilter(history.Interest{NS: q.NS, Service: q.Service, Prefix: q.Prefix, Tags: q.Tags})
+	sv.RequireIfSet(lease.ByOwner, q.Owner)
+	sv.RequireIfSet(lease.ByParent, q.Parent)
+	return &PageAt{query: q, filter: sv, revision: revision, read: revision}
 }
 
 // StepAt reads some of the events after the revision. When it has read the last one, it
@@ -147,7 +67,7 @@ func (r *Replica) StepRowsAt(at *PageAt, mono time.Duration, rows []Row) (_ []Ro
 		rows = append(rows, Row{})
 		row := &rows[len(rows)-1]
 		r.fillRow(row, slot)
-		row.RemainingMS, row.Flapping = r.expiry.RemainingAt(slot, now), r.Flapping(row.NS, row.ID(), cluster)
+		row.RemainingMS, row.Flapping = r.expiry.RemainingAt(slot, now), r.history.Flapping(row.NS, row.ID(), cluster)
 	}
 	p.addFormer = func(l *lease.Lease) {
 		if slot, lives := r.leases.FindEpoch(l.Epoch); lives {
@@ -165,23 +85,20 @@ func (r *Replica) StepRowsAt(at *PageAt, mono time.Duration, rows []Row) (_ []Ro
 
 // stepAt is StepAt for a page whose addLease and addFormer are set.
 func (s *State) stepAt(at *PageAt, p *past) (page Page, done, kept bool) {
-	g := &s.events
-	revision := s.effectiveRevision(at.revision)
-	if revision < g.dropped.revision {
+	revision := s.history.EffectiveRevision(at.revision)
+	if dropped, _ := s.history.Dropped(); revision < dropped {
 		return Page{}, false, false
 	}
-	since, next := g.indexAfter(revision), g.indexAfter(max(revision, at.read))
-	end := g.sift(at.sieve, next, g.count, eventsAtOnce, func(i int) bool {
-		at.collectFormer(g, since, i)
-		return true
-	})
-	if end < g.count {
-		at.read = g.at(end - 1).revision
+
+	read, done := s.history.VisitFirstChanges(at.filter, revision, at.read, at.collectFormer)
+	if !done {
+		at.read = read
 		return Page{}, false, true
 	}
+
 	at.keepLeast()
 	p.state, p.query, p.budget, p.changed = s, &at.query, candidatesMax, p.hasChanged
-	p.since, p.former, p.horizon = since, at.former, at.horizon
+	p.since, p.former, p.horizon = revision, at.former, at.horizon
 	if set, some := at.query.smallestSet(&s.leases); some {
 		start, beyond := at.query.pageStart()
 		s.leases.Visit(set, start, beyond, p.visitLease)
@@ -194,7 +111,7 @@ func (s *State) stepAt(at *PageAt, p *past) (page Page, done, kept bool) {
 // with those that did not; both are sorted by id.
 type past struct {
 	listing
-	since   int      // index of the first event after the revision
+	since   uint64   // the revision of the page
 	former  []former // leases that changed since and are not listed yet
 	horizon string   // see PageAt
 
@@ -210,20 +127,14 @@ type former struct {
 
 // hasChanged tells whether an id has an event after the revision.
 func (p *past) hasChanged(ns, id string) bool {
-	g := &p.state.events
-	return g.newestOf(g.hash(ns, id), ns, id) >= p.since
+	return p.state.history.ChangedSince(ns, id, p.since)
 }
 
-// collectFormer reads the event with index i, to collect the first ids (by name) that the page may
-// have to list as they were before their events. since is the index of the first event after the
-// revision.
-func (at *PageAt) collectFormer(g *eventLog, since, i int) {
-	if g.previous(i) >= since {
-		return
-	}
-	h := g.at(i).record.head()
-	if h.kind != EventRegistered && at.query.mayInclude(h.ns, h.id) && (at.horizon == "" || h.id < at.horizon) {
-		at.former = append(at.former, former{h.id, g.at(i).revision})
+// collectFormer collects the first ids (by name) that the page may have to list as they were before
+// their events. revision is that of the first event.
+func (at *PageAt) collectFormer(ns, id string, revision uint64) {
+	if at.query.mayInclude(ns, id) && (at.horizon == "" || id < at.horizon) {
+		at.former = append(at.former, former{id, revision})
 	}
 	if len(at.former) == 2*changedMax {
 		at.keepLeast()
@@ -267,7 +178,7 @@ func (p *past) listFormerUpTo(id string) bool {
 func (p *past) listNextFormer() bool {
 	f := p.former[0]
 	p.former = p.former[1:]
-	ev := p.state.events.event(p.state.events.indexAfter(f.revision - 1))
+	ev := p.state.history.EventAt(f.revision)
 	if p.query.matches(ev.Before) {
 		if !p.countLease(f.id) {
 			return false

@@ -9,14 +9,15 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // modelHistory has all events of a model, and the number of those that are forgotten.
 type modelHistory struct {
 	model   *model
-	events  []Event  // as they were made, oldest first
-	aged    []uint64 // their cluster time
+	events  []history.Event // as they were made, oldest first
+	aged    []uint64        // their cluster time
 	limits  Retention
 	cluster uint64
 	gone    int // events forgotten
@@ -41,13 +42,13 @@ func (h *modelHistory) beyond() bool {
 	kept := h.events[h.gone:]
 	weight := uint64(0)
 	for i := range kept {
-		weight += eventRecord(appendEvent(nil, &kept[i], h.aged[h.gone+i])).weight()
+		weight += history.eventRecord(history.appendEvent(nil, &kept[i], h.aged[h.gone+i])).weight()
 	}
-	return len(kept) > int(h.limits.EventMax) || weight > h.limits.EventBytes || h.cluster-h.aged[h.gone] > h.limits.EventMS
+	return len(kept) > int(h.limits.History.EventMax) || weight > h.limits.History.EventBytes || h.cluster-h.aged[h.gone] > h.limits.History.EventMS
 }
 
 // check compares an event with the live leases before and after it.
-func (h *modelHistory) check(t *rapid.T, ev *Event) {
+func (h *modelHistory) check(t *rapid.T, ev *history.Event) {
 	who := core.Identity{NS: ev.NS, ID: ev.ID}
 	before, lived := h.at(ev.Revision - 1)[who]
 	after, lives := h.at(ev.Revision)[who]
@@ -89,13 +90,13 @@ func (h *modelHistory) compare(t *rapid.T, s *State) {
 func (h *modelHistory) compareEvents(t *rapid.T, s *State) {
 	after := rapid.Uint64Range(0, s.Revision()+1).Draw(t, "after")
 	limit := rapid.IntRange(0, 4).Draw(t, "events at most")
-	var want []Event
+	var want []history.Event
 	for _, ev := range h.events[h.gone:] {
 		if ev.Revision > after && len(want) < limit && after >= h.dropped() {
 			want = append(want, ev)
 		}
 	}
-	got, kept := s.EventsAfter(after, limit)
+	got, kept := s.History().EventsAfter(after, limit)
 	if kept != (after >= h.dropped()) || !reflect.DeepEqual(got, want) {
 		t.Fatalf("events after %d (forgotten up to %d), kept %v: %s\nwant %s", after, h.dropped(), kept, show(got), show(want))
 	}
@@ -103,7 +104,7 @@ func (h *modelHistory) compareEvents(t *rapid.T, s *State) {
 	if h.gone < len(h.events) {
 		oldest = h.events[h.gone].Revision
 	}
-	if got := s.OldestEvent(); got != oldest {
+	if got := s.History().OldestEvent(); got != oldest {
 		t.Fatalf("the oldest event is %d, want %d", got, oldest)
 	}
 }
@@ -112,13 +113,13 @@ func (h *modelHistory) compareHistory(t *rapid.T, s *State) {
 	ns, id := someNS.Draw(t, "history ns"), someID.Draw(t, "history id")
 	limit := rapid.IntRange(0, 6).Draw(t, "history at most")
 	before := rapid.OneOf(rapid.Just(uint64(0)), rapid.Uint64Range(1, s.Revision()+1)).Draw(t, "history before")
-	var want []Event
+	var want []history.Event
 	for _, ev := range slices.Backward(h.events[h.gone:]) {
 		if ev.NS == ns && ev.ID == id && (before == 0 || ev.Revision < before) && len(want) < limit {
 			want = append(want, ev)
 		}
 	}
-	if got := s.History(ns, id, before, limit); !reflect.DeepEqual(got, want) {
+	if got := s.History().EventsOf(ns, id, before, limit); !reflect.DeepEqual(got, want) {
 		t.Fatalf("history of %s/%s before %d: %s\nwant %s", ns, id, before, show(got), show(want))
 	}
 }
@@ -134,7 +135,7 @@ func (h *modelHistory) compareTimes(t *rapid.T, s *State) {
 	if wall >= h.model.wall {
 		want = h.model.revision
 	}
-	got, kept := s.RevisionAt(wall)
+	got, kept := s.History().RevisionAt(wall)
 	if kept != (want >= h.dropped()) || kept && got != want {
 		t.Fatalf("revision at %d is %d, %v, want %d; forgotten up to %d", wall, got, kept, want, h.dropped())
 	}
@@ -156,7 +157,7 @@ func (h *modelHistory) compareList(t *rapid.T, s *State) {
 	}
 }
 
-func show(events []Event) (all string) {
+func show(events []history.Event) (all string) {
 	for i := range events {
 		ev := &events[i]
 		all += fmt.Sprintf("\n%+v\n  lease %+v\n  before %+v\n  certificate %+v", *ev, ev.Lease, ev.Before, ev.EndRecord)
@@ -165,7 +166,7 @@ func show(events []Event) (all string) {
 }
 
 // unslotted returns an event without slots, as the event log returns it.
-func unslotted(ev Event) Event {
+func unslotted(ev history.Event) history.Event {
 	if ev.Lease != nil {
 		ev.Lease = new(slotless(*ev.Lease))
 	}
@@ -240,7 +241,7 @@ func TestAPageOfThePastOutlivesChangesBetweenItsSteps(t *testing.T) {
 		b.grant(id(i))
 	}
 	as := b.r.Revision()
-	for i := range 2 * eventsAtOnce {
+	for i := range 2 * history.eventsAtOnce {
 		b.grant(id(n/2 + i%(n/2))) // replaced again and again
 	}
 	q := Query{NS: "ns", Limit: n}

@@ -96,3 +96,12 @@ func (s *State) IsEmpty() bool {
 	}
 	return s.Unchanged()
 }
+
+// forgetUndeclared drops the pinned end records of the ids whose declarations a write has deleted.
+func (s *State) forgetUndeclared(written []tables.Record) {
+	for _, r := range written {
+		if id, declares := r.DeclaredID(); declares && !s.tables.IsDeclared(r.NS, id) {
+			s.history.ForgetPinned(core.Identity{NS: r.NS, ID: id})
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
@@ -142,7 +143,7 @@ func (s *State) grantLease(c *Grant, checkQuota bool) Result {
 	}
 	s.core.NextRevision()
 	l := s.addLease(c, s.core.Revision, 0)
-	s.emitEvent(EventRegistered, nil, l, nil)
+	s.emitEvent(history.EventRegistered, nil, l, nil)
 	return s.completeGrant(Result{Lease: l, Created: true})
 }
 
@@ -155,7 +156,7 @@ func (s *State) takeOver(c *Grant, old uint32) Result {
 	s.core.NextRevision()
 	before, ended := s.endLease(old, ending{cause: lease.CauseReplaced, keepsMail: s.leases.At(old).Relations().Owner == c.Spec.Owner})
 	l := s.addLease(c, s.core.Revision, ended.Epoch)
-	s.emitEvent(EventReplaced, before, l, ended)
+	s.emitEvent(history.EventReplaced, before, l, ended)
 	return s.completeGrant(Result{Lease: l, ReplacedEpoch: ended.Epoch})
 }
 
@@ -181,7 +182,7 @@ func (s *State) repeatedGrant(c *Grant, slot uint32, alive bool) (Result, bool) 
 			return r, true
 		}
 	}
-	old := s.certificates.byKey[keyed{core.Identity{NS: c.NS, ID: c.ID}, c.Key}]
+	old := s.history.EndOfKey(c.NS, c.ID, c.Key)
 	if old == nil {
 		return Result{}, false
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -23,7 +24,7 @@ func TestGrantMakesALease(t *testing.T) {
 	if !r.Created || r.Revision != 1 || r.RemainingMS != 10_000 || !reflect.DeepEqual(*r.Lease, want) {
 		t.Errorf("result %+v\nlease %+v", r, r.Lease)
 	}
-	wantEvent := Event{Revision: 1, Type: EventRegistered, NS: "ns", ID: "web-1", Service: "web", Epoch: 1, At: b.wall, Lease: r.Lease}
+	wantEvent := history.Event{Revision: 1, Type: history.EventRegistered, NS: "ns", ID: "web-1", Service: "web", Epoch: 1, At: b.wall, Lease: r.Lease}
 	if !reflect.DeepEqual(*ev, wantEvent) {
 		t.Errorf("event %+v", ev)
 	}
@@ -45,7 +46,7 @@ func TestTakeOverIsOneEventWithBoth(t *testing.T) {
 		NS: "ns", ID: "a", Epoch: old, Cause: lease.CauseReplaced, At: b.wall, Revision: 2, Leader: "n1", Term: 1,
 		LastSeq: 4, LastRenewalAgeMS: 1000, TTL: 10_000, Missed: 3,
 	}
-	if ev.Type != EventReplaced || ev.Lease.Epoch != 2 || ev.Epoch != 2 || ev.Service != "web" || *ev.EndRecord != want {
+	if ev.Type != history.EventReplaced || ev.Lease.Epoch != 2 || ev.Epoch != 2 || ev.Service != "web" || *ev.EndRecord != want {
 		t.Errorf("event %+v, certificate %+v", ev, ev.EndRecord)
 	}
 	if got := b.beat(old, 5); got.Code != core.Superseded || got.Current != 2 {
@@ -86,7 +87,7 @@ func TestIdempotencyKey(t *testing.T) {
 	if r, _ := b.applyOne(keyed("k")); r.Code != core.Ended || r.EndRecord.Epoch != epoch || r.EndRecord.Cause != lease.CauseReplaced {
 		t.Errorf("ended: %+v", r)
 	}
-	b.applyOne(&Serve{Term: 1, ClusterID: "c", Retention: Retention{CertificateMS: 1}})
+	b.applyOne(&Serve{Term: 1, ClusterID: "c", Retention: Retention{History: history.Limits{EndMS: 1}}})
 	b.entry()
 	if r, _ := b.applyOne(keyed("k")); r.Code != core.OK || !r.Created {
 		t.Errorf("its certificate forgotten: %+v", r)
@@ -193,7 +194,7 @@ func TestLeaveAndEvictAnswerTheSameAgain(t *testing.T) {
 	b := newBench(t)
 	epoch := b.grant("a")
 	left, ev := b.applyOne(&Leave{NS: "ns", ID: "a", Epoch: epoch})
-	if left.Code != core.OK || left.EndRecord.Cause != lease.CauseLeft || ev.Type != EventLeft || ev.Lease != nil || ev.Epoch != epoch {
+	if left.Code != core.OK || left.EndRecord.Cause != lease.CauseLeft || ev.Type != history.EventLeft || ev.Lease != nil || ev.Epoch != epoch {
 		t.Errorf("leave: %+v, event %+v", left, ev)
 	}
 	again := func(c Command, want Result) {
@@ -207,7 +208,7 @@ func TestLeaveAndEvictAnswerTheSameAgain(t *testing.T) {
 	newer := b.grant("a")
 	again(&Leave{NS: "ns", ID: "a", Epoch: epoch}, left)
 	evicted, ev := b.applyOne(&Evict{NS: "ns", ID: "a"})
-	if evicted.EndRecord.Cause != lease.CauseEvicted || ev.Type != EventEvicted {
+	if evicted.EndRecord.Cause != lease.CauseEvicted || ev.Type != history.EventEvicted {
 		t.Errorf("evict: %+v", evicted)
 	}
 	again(&Evict{NS: "ns", ID: "a"}, evicted)
@@ -222,15 +223,15 @@ func TestPatch(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		patch Patch
-		event EventType // 0 for none
+		event history.EventType // 0 for none
 	}{
-		{"drain", Patch{State: &draining}, EventDraining},
-		{"drain and move", Patch{State: &draining, Address: &address}, EventDraining},
-		{"move", Patch{Address: &address}, EventUpdated},
+		{"drain", Patch{State: &draining}, history.EventDraining},
+		{"drain and move", Patch{State: &draining, Address: &address}, history.EventDraining},
+		{"move", Patch{Address: &address}, history.EventUpdated},
 		{"stays alive", Patch{State: &alive}, 0},
 		{"not the holder's to choose", Patch{State: &held}, 0},
 		{"the same tags", Patch{Tags: &[]string{"v1"}}, 0},
-		{"no tags", Patch{Tags: &[]string{}}, EventUpdated},
+		{"no tags", Patch{Tags: &[]string{}}, history.EventUpdated},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			b := newBench(t)
@@ -259,7 +260,7 @@ func TestAliveTakesDrainingBack(t *testing.T) {
 	if got := b.r.Services("ns", "", 1000)[0]; got.Alive != 0 || got.Draining != 1 || got.Revision != 2 {
 		t.Errorf("draining: %+v", got)
 	}
-	if _, ev := b.applyOne(&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(lease.Alive)}); ev.Type != EventUpdated || ev.Lease.State != lease.Alive {
+	if _, ev := b.applyOne(&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(lease.Alive)}); ev.Type != history.EventUpdated || ev.Lease.State != lease.Alive {
 		t.Errorf("event %+v", ev)
 	}
 }
@@ -321,10 +322,10 @@ func TestCertificatesAreForgotten(t *testing.T) {
 		}
 		return epochs
 	}
-	b.applyOne(&Serve{Term: 1, Retention: Retention{CertificateMax: 3, CertificateMS: 60_000}})
+	b.applyOne(&Serve{Term: 1, Retention: Retention{History: history.Limits{EndMax: 3, EndMS: 60_000}}})
 	epochs := end(5)
 	for i, epoch := range epochs {
-		if _, kept := b.r.EndRecordOf(epoch); kept != (i >= 2) {
+		if _, kept := b.r.History().EndRecordOf(epoch); kept != (i >= 2) {
 			t.Errorf("number %d of 5 is kept: %v", i, kept)
 		}
 		if got := b.beat(epoch, 1).Code; (got == core.Ended) != (i >= 2) {
@@ -334,7 +335,7 @@ func TestCertificatesAreForgotten(t *testing.T) {
 	for range 70 { // a second each
 		b.entry()
 	}
-	if _, kept := b.r.Certificate("ns", "id4"); kept {
+	if _, kept := b.r.History().EndRecord("ns", "id4"); kept {
 		t.Error("kept beyond its age")
 	}
 	b.check()
@@ -342,17 +343,17 @@ func TestCertificatesAreForgotten(t *testing.T) {
 
 func TestForgettingIsBounded(t *testing.T) {
 	b := newBench(t)
-	const n = 2*forgetFloor + 10
+	const n = 2*history.ForgetFloor + 10
 	for i := range n {
 		b.entry(&Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 1}, &Evict{NS: "ns", ID: fmt.Sprint(i)})
 	}
-	b.applyOne(&Serve{Term: 1, Retention: Retention{CertificateMax: 1}})
-	if left := len(b.r.certificates.byEpoch); left != n-forgetFloor {
+	b.applyOne(&Serve{Term: 1, Retention: Retention{History: history.Limits{EndMax: 1}}})
+	if left := b.r.history.CountEnds(); left != n-history.ForgetFloor {
 		t.Errorf("%d of %d are left after one entry", left, n)
 	}
 	b.entry()
 	b.entry()
-	if left := len(b.r.certificates.byEpoch); left != 1 {
+	if left := b.r.history.CountEnds(); left != 1 {
 		t.Errorf("%d are left", left)
 	}
 	b.check()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
@@ -29,8 +30,8 @@ type ending struct {
 // current revision. It returns both the lease as it was and the certificate.
 func (s *State) endLease(slot uint32, how ending) (*lease.Lease, *lease.EndRecord) {
 	before := new(s.leases.Copy(slot))
-	c := s.newCertificate(slot, how)
-	c.drained = s.core.Rules >= core.DrainRules && before.IsDrained() && !s.tables.KeepsDrain(before.NS, before.ID) // a kept drain ends with its record
+	c := s.newEnd(slot, how)
+	c.Drained = s.core.Rules >= core.DrainRules && before.IsDrained() && !s.tables.KeepsDrain(before.NS, before.ID) // a kept drain ends with its record
 	if before.Spec.IsDevice() {
 		s.noteSighting(before, how.cause)
 	}
@@ -39,7 +40,7 @@ func (s *State) endLease(slot uint32, how ending) (*lease.Lease, *lease.EndRecor
 	}
 	s.removeLease(slot)
 	s.endContender(&c.EndRecord)
-	s.certificates.add(c)
+	s.history.AddEnd(c)
 	return before, &c.EndRecord
 }
 
@@ -48,13 +49,13 @@ func (s *State) removeLease(slot uint32) {
 	l := s.leases.At(slot)
 	s.timer.Stop(slot)
 	if l.IsStored() {
-		s.image.recordLost(record.KindLease, l.Epoch)
+		s.history.NoteLeaseDeleted(l.Epoch)
 	}
 	s.unindexOwner(l)
 	s.leases.Remove(slot)
 }
 
-func (s *State) newCertificate(slot uint32, how ending) *certificate {
+func (s *State) newEnd(slot uint32, how ending) *history.End {
 	l := s.leases.At(slot)
 	g := s.leases.Group(l.Group)
 	renewed := s.leases.RenewedAt(l)
@@ -65,7 +66,7 @@ func (s *State) newCertificate(slot uint32, how ending) *certificate {
 	if s.core.Rules < core.RenewedAtRules {
 		renewed = 0
 	}
-	c := &certificate{
+	c := &history.End{
 		EndRecord: lease.EndRecord{
 			NS: g.NS(), ID: l.ID(), Service: g.Service, Epoch: l.Epoch, Cause: how.cause,
 			At: s.core.Wall, Revision: s.core.Revision, Leader: s.entry.proposer, Term: s.core.Term, LastSeq: l.Seq,
@@ -73,13 +74,13 @@ func (s *State) newCertificate(slot uint32, how ending) *certificate {
 			LeaderStallMS: how.stallMS, RenewedAt: renewed, EvictedBy: how.evictedBy, WithParent: how.withParent,
 			Failed: how.failed, Reason: how.reason,
 		},
-		key: l.Packed.Origin().Key, ended: s.core.ClusterMS,
+		Key: l.Packed.Origin().Key,
 	}
 	if s.core.Rules >= core.PresenceRules {
 		c.Details, c.Port = l.Packed.Details(), l.Port
 	}
 	if s.core.Rules >= core.FleetRules {
-		c.granted = l.Granted
+		c.Granted = l.Granted
 	}
 	return c
 }
@@ -132,10 +133,10 @@ func (c *Leave) apply(s *State) Result {
 		if c.Failed {
 			how.reason = c.Reason
 		}
-		return s.endByCommand(slot, how, EventLeft)
+		return s.endByCommand(slot, how, history.EventLeft)
 	}
 	freed := !s.entry.inTxn && s.locks.Release(c.NS, c.ID, c.Epoch) // a former holder that leaves has stopped
-	switch old := s.certificates.ofEpoch(c.NS, c.ID, c.Epoch); {
+	switch old := s.history.EndOfEpoch(c.NS, c.ID, c.Epoch); {
 	case old != nil && freed:
 		return Result{Revision: s.core.Revision, EndRecord: &old.EndRecord}
 	case old != nil && old.Cause == lease.CauseLeft:
@@ -176,9 +177,9 @@ func (c *Evict) apply(s *State) Result {
 		if s.core.Rules >= core.TokenRules {
 			how.evictedBy = c.By
 		}
-		return s.endByCommand(slot, how, EventEvicted)
+		return s.endByCommand(slot, how, history.EventEvicted)
 	}
-	old := s.certificates.newest(c.NS, c.ID)
+	old := s.history.NewestEnd(c.NS, c.ID)
 	switch {
 	case old == nil:
 		return s.unchangedResult(core.NotFound)
@@ -190,7 +191,7 @@ func (c *Evict) apply(s *State) Result {
 	return r
 }
 
-func (s *State) endByCommand(slot uint32, how ending, kind EventType) Result {
+func (s *State) endByCommand(slot uint32, how ending, kind history.EventType) Result {
 	s.core.NextRevision()
 	before, c := s.endLease(slot, how)
 	s.emitEvent(kind, before, nil, c)
@@ -289,7 +290,7 @@ func (s *State) prefetchExpirations(next []expiry.Expiration) (read uint64) {
 		hashes[i] = s.leases.HashID(s.leases.Group(l.Group).NS(), l.ID())
 	}
 	for _, hash := range hashes[:len(found)] {
-		read ^= uint64(s.leases.PrefetchID(hash) ^ s.events.newest.Prefetch(hash))
+		read ^= uint64(s.leases.PrefetchID(hash) ^ s.history.PrefetchEvents(hash))
 	}
 	return read
 }
@@ -301,7 +302,7 @@ func (s *State) expireLease(b expiry.Expiration, stallMS uint32) bool {
 	}
 	s.core.NextRevision()
 	before, c := s.endLease(slot, ending{cause: lease.CauseExpired, measured: true, ageMS: b.AgeMS, overdueMS: b.OverdueMS, stallMS: stallMS})
-	s.emitEvent(EventExpired, before, nil, c)
+	s.emitEvent(history.EventExpired, before, nil, c)
 	return true
 }
 
@@ -325,7 +326,7 @@ func (s *State) refuseHolder(ns, id string, epoch uint64) Result {
 // NoteRefusal tells the timer of a refused request. It ignores the epoch of another id, for which the sender may
 // have no permission.
 func (s *State) noteRefusal(ns, id string, epoch uint64) {
-	if s.certificates.ofEpoch(ns, id, epoch) != nil {
+	if s.history.EndOfEpoch(ns, id, epoch) != nil {
 		s.timer.NoteRefusal(epoch)
 	}
 }

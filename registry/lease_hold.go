@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
@@ -78,7 +79,7 @@ func (s *State) holdLease(c *Hold, b expiry.Expiration) bool {
 		return false
 	}
 	s.core.NextRevision()
-	s.setLeaseState(slot, lease.Held, l.State, EventHeld)
+	s.setLeaseState(slot, lease.Held, l.State, history.EventHeld)
 	return true
 }
 
@@ -87,13 +88,13 @@ func (s *State) holdLease(c *Hold, b expiry.Expiration) bool {
 func (s *State) releaseLease(slot uint32) {
 	l := s.leases.At(slot)
 	s.core.NextRevision()
-	s.setLeaseState(slot, l.Resumes(), 0, EventReleased)
+	s.setLeaseState(slot, l.Resumes(), 0, history.EventReleased)
 	g := s.leases.Group(l.Group)
 	s.leases.DropEmptyHolds(g.NS(), g.Service)
 }
 
 // setLeaseState changes the state of a lease with the current revision, and adds the event.
-func (s *State) setLeaseState(slot uint32, to, resumes lease.State, kind EventType) {
+func (s *State) setLeaseState(slot uint32, to, resumes lease.State, kind history.EventType) {
 	before := new(s.leases.Copy(slot))
 	s.leases.SetState(slot, to, resumes)
 	s.emitEvent(kind, before, new(s.leases.Copy(slot)), nil)

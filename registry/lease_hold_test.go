@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -61,7 +62,7 @@ func TestHoldHoldsAndARenewalReleases(t *testing.T) {
 	before := w.r.Revision()
 	out := w.entry(&Hold{Term: 1, NS: "ns", Service: "web", Reason: "1 of 1", MaxMS: 60_000, Expirations: []expiry.Expiration{{Epoch: w.epochs["a"]}}})
 	ev := out.Events[0]
-	if out.Holds != 1 || ev.Type != EventHeld || ev.Revision != before+1 || ev.Lease.State != lease.Held || ev.Lease.HeldReason != "1 of 1" || ev.Lease.Resumes != lease.Alive {
+	if out.Holds != 1 || ev.Type != history.EventHeld || ev.Revision != before+1 || ev.Lease.State != lease.Held || ev.Lease.HeldReason != "1 of 1" || ev.Lease.Resumes != lease.Alive {
 		t.Fatalf("held: %+v, %+v", out, ev.Lease)
 	}
 	if got := w.r.Services("ns", "", 1000)[1]; got.Held != 1 || got.Alive != 2 || got.Revision != before+1 {
@@ -75,7 +76,7 @@ func TestHoldHoldsAndARenewalReleases(t *testing.T) {
 		t.Errorf("listed: %+v", page.Leases)
 	}
 	r, ev2 := w.applyOne(&Renew{Beats: Beats{}.Append(w.epochs["a"], 1)})
-	if r.Beats[0].Code != core.OK || r.Revision != before+2 || ev2.Type != EventReleased || ev2.Lease.State != lease.Alive || ev2.Lease.HeldReason != "" || ev2.Lease.Seq != 1 {
+	if r.Beats[0].Code != core.OK || r.Revision != before+2 || ev2.Type != history.EventReleased || ev2.Lease.State != lease.Alive || ev2.Lease.HeldReason != "" || ev2.Lease.Seq != 1 {
 		t.Fatalf("released: %+v, %+v", r, ev2)
 	}
 	if w.r.Leases().Holds(w.r.core.ClusterMS) != nil || len(holdsOf(w.r.State)) != 0 {
@@ -117,12 +118,12 @@ func TestHoldIsConditional(t *testing.T) {
 func TestHeldLeasesEndAsOthersDo(t *testing.T) {
 	for name, end := range map[string]struct {
 		command func(epoch uint64) Command
-		event   EventType
+		event   history.EventType
 	}{
-		"left":     {func(epoch uint64) Command { return &Leave{NS: "ns", ID: "a", Epoch: epoch} }, EventLeft},
-		"evicted":  {func(uint64) Command { return &Evict{NS: "ns", ID: "a"} }, EventEvicted},
-		"replaced": {func(uint64) Command { return &Grant{NS: "ns", ID: "a", TTL: 500} }, EventReplaced},
-		"expired":  {func(epoch uint64) Command { return &Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: epoch}}} }, EventExpired},
+		"left":     {func(epoch uint64) Command { return &Leave{NS: "ns", ID: "a", Epoch: epoch} }, history.EventLeft},
+		"evicted":  {func(uint64) Command { return &Evict{NS: "ns", ID: "a"} }, history.EventEvicted},
+		"replaced": {func(uint64) Command { return &Grant{NS: "ns", ID: "a", TTL: 500} }, history.EventReplaced},
+		"expired":  {func(epoch uint64) Command { return &Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: epoch}}} }, history.EventExpired},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newHoldBench(t)
@@ -151,12 +152,12 @@ func TestHeldLeaseResumesWhatItWas(t *testing.T) {
 		name          string
 		before, while *lease.State
 		want          lease.State
-		event         EventType // of the patch while it is held
+		event         history.EventType // of the patch while it is held
 	}{
 		{"alive", nil, nil, lease.Alive, 0},
 		{"draining", new(lease.Draining), nil, lease.Draining, 0},
-		{"drains while held", nil, new(lease.Draining), lease.Draining, EventDraining},
-		{"undone while held", new(lease.Draining), new(lease.Alive), lease.Alive, EventUpdated},
+		{"drains while held", nil, new(lease.Draining), lease.Draining, history.EventDraining},
+		{"undone while held", new(lease.Draining), new(lease.Alive), lease.Alive, history.EventUpdated},
 		{"no news", new(lease.Draining), new(lease.Draining), lease.Draining, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -168,7 +169,7 @@ func TestHeldLeaseResumesWhatItWas(t *testing.T) {
 				t.Fatalf("patched: %+v, event %+v", r.Lease, ev)
 			}
 			_, ev = w.applyOne(&RenewNamed{"ns", "a", w.epochs["a"], 1})
-			if ev == nil || ev.Type != EventReleased || ev.Lease.State != tt.want || w.state("a") != tt.want {
+			if ev == nil || ev.Type != history.EventReleased || ev.Lease.State != tt.want || w.state("a") != tt.want {
 				t.Fatalf("released: %+v", ev)
 			}
 			w.check()
@@ -216,7 +217,7 @@ func TestReleaseEndsAHoldThatRests(t *testing.T) {
 // Renew renews a held lease.
 func (w *holdBench) renewLease(id string) {
 	w.t.Helper()
-	if r, ev := w.applyOne(&RenewNamed{"ns", id, w.epochs[id], 1}); r.Code != core.OK || ev.Type != EventReleased {
+	if r, ev := w.applyOne(&RenewNamed{"ns", id, w.epochs[id], 1}); r.Code != core.OK || ev.Type != history.EventReleased {
 		w.t.Fatalf("renewal of %s: %+v", id, r)
 	}
 }

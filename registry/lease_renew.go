@@ -167,7 +167,7 @@ func (s *State) remainingMS(slot uint32) uint32 {
 // deadEpochBeat returns the result of a beat of an epoch that is not live. Only the epoch's
 // certificate knows its id.
 func (s *State) deadEpochBeat(ns string, epoch uint64) BeatResult {
-	c := s.certificates.byEpoch[epoch]
+	c := s.history.End(epoch)
 	if c == nil || ns != "" && c.NS != ns {
 		return BeatResult{Code: core.NotFound}
 	}

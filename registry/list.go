@@ -138,7 +138,7 @@ type listing struct {
 
 // visitPostings visits the leases of a set, beginning at the start of the page.
 func (l *listing) visitPostings(set lease.Set) {
-	if wanted := l.query.Flapping; wanted != nil && *wanted && l.state.events.flaps == 0 {
+	if wanted := l.query.Flapping; wanted != nil && *wanted && !l.state.history.AnyFlaps() {
 		return // no lease can match, which is the usual answer to dashboards
 	}
 	start, beyond := l.query.pageStart()
@@ -231,7 +231,7 @@ func (l *listing) matches(slot uint32) bool {
 		}
 	}
 	id := e.ID()
-	if q.Flapping != nil && l.state.Flapping(q.NS, id, q.Now) != *q.Flapping {
+	if q.Flapping != nil && l.state.history.Flapping(q.NS, id, q.Now) != *q.Flapping {
 		return false
 	}
 	return l.changed == nil || !l.changed(q.NS, id)
@@ -303,7 +303,7 @@ func (r *Replica) Rows(q Query, mono time.Duration, rows []Row) ([]Row, Page) {
 		row := &rows[len(rows)-1]
 		r.fillRow(row, slot)
 		row.RemainingMS = r.expiry.RemainingAt(slot, now)
-		row.Flapping = r.Flapping(row.NS, row.ID(), q.Now)
+		row.Flapping = r.history.Flapping(row.NS, row.ID(), q.Now)
 	}
 	l.visitPostings(set)
 	return rows, l.page

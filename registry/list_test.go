@@ -28,14 +28,14 @@ func TestReadersRunSideBySide(t *testing.T) {
 				b.r.Expiry().Remaining(l.Slot, 0)
 			}
 			b.r.Services("default", "", 1000)
-			b.r.Certificate("default", "nobody")
+			b.r.History().EndRecord("default", "nobody")
 			b.r.Digest()
 			b.r.Renewals()
-			b.r.EventsAfter(0, 100)
-			b.r.History("default", page.Leases[0].ID, 0, 10)
+			b.r.History().EventsAfter(0, 100)
+			b.r.History().EventsOf("default", page.Leases[0].ID, 0, 10)
 			b.r.ListAt(Query{NS: "default", Service: "web", Limit: 100}, 100)
-			b.r.RevisionAt(0)
-			b.r.Flapping("default", page.Leases[0].ID, 0)
+			b.r.History().RevisionAt(0)
+			b.r.History().Flapping("default", page.Leases[0].ID, 0)
 		})
 	}
 	readers.Wait()
@@ -164,7 +164,7 @@ func BenchmarkEventsAfter(b *testing.B) {
 	l := load(b, 10_000)
 	b.ReportAllocs()
 	for b.Loop() {
-		if events, _ := l.EventsAfter(l.Revision()-100, 100); len(events) != 100 {
+		if events, _ := l.History().EventsAfter(l.Revision()-100, 100); len(events) != 100 {
 			b.Fatalf("%d events", len(events))
 		}
 	}

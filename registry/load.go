@@ -14,13 +14,11 @@ import (
 // replay is what a load needs in addition to the state: records that can be used only when
 // all are there, and how far renewals were replayed.
 type replay struct {
-	meta   bool // the record of the state was loaded
-	events []loggedEvent
-	kept   uint64 // how many events the image must have
-	from   uint64 // index of the packed renewals
-	at     uint64 // index up to which renewals are applied
-	wall   int64  // of the entry at
-	rules  uint32 // level at the entry at
+	meta  bool   // the record of the state was loaded
+	from  uint64 // index of the packed renewals
+	at    uint64 // index up to which renewals are applied
+	wall  int64  // of the entry at
+	rules uint32 // level at the entry at
 }
 
 // Load adds one record of a durable image to an empty state. The records may come in any
@@ -50,11 +48,11 @@ func (s *State) loadRecord(kind record.Kind, key []byte, r *reader) error {
 		}
 	case record.KindEndRecord:
 		if len(key) == 8 {
-			return s.certificates.load(binary.BigEndian.Uint64(key), r)
+			return s.history.LoadEnd(binary.BigEndian.Uint64(key), r.Reader)
 		}
 	case record.KindEvent:
 		if len(key) == 8 {
-			return s.loadEvent(binary.BigEndian.Uint64(key), r)
+			return s.history.LoadEvent(binary.BigEndian.Uint64(key), r.Reader)
 		}
 	default:
 		return s.loadTopicRecord(kind, key, r)
@@ -87,8 +85,7 @@ func (s *State) Loaded() error {
 	for _, step := range [...]func() error{
 		s.settleMeta,
 		s.settleLeases,
-		func() error { return s.certificates.loaded(&s.leases) },
-		s.settleEvents,
+		s.history.Loaded,
 		s.settleTopics,
 		func() error { return s.locks.Loaded(s.markContender) },
 		s.owners.Loaded,
@@ -98,12 +95,11 @@ func (s *State) Loaded() error {
 			return fmt.Errorf("finish load: %w", err)
 		}
 	}
-	s.replay.events = nil
 	return nil
 }
 
 func (s *State) settleMeta() error {
-	records := s.leases.LoadedRecords() + len(s.certificates.loading) + len(s.replay.events)
+	records := s.leases.LoadedRecords() + s.history.LoadedRecords()
 	if !s.replay.meta && records > 0 {
 		return fmt.Errorf("the meta record is missing: %w", record.ErrInconsistent)
 	}
@@ -263,7 +259,7 @@ func (s *State) restart(c Restoration) {
 	if s.core.Rules >= core.InheritedSlotRules {
 		s.locks.Inherit(c.Slots)
 	}
-	s.forgetAllEvents()
+	s.history.ForgetAllEvents()
 	for _, t := range s.topics {
 		t.Restored()
 	}
@@ -274,14 +270,4 @@ func (s *State) restart(c Restoration) {
 	if s.core.Rules >= core.RestoredPingRules && !isRecent {
 		s.prolongPinged()
 	}
-}
-
-// forgetAllEvents empties the event log, which then begins after the current revision.
-func (s *State) forgetAllEvents() {
-	g := &s.events
-	for g.count > 0 {
-		s.forgetOldestEvent()
-	}
-	g.dropped, g.stored = dropped{s.core.Revision, s.core.Wall}, s.core.Revision
-	g.made, g.added = 0, 0
 }

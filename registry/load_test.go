@@ -186,15 +186,15 @@ func TestRestartCompactsTheWatches(t *testing.T) {
 	own := b.r.Revision()
 	b.restart(backup, Restoration{Revision: own + 1, Wall: 9_000_000, ClusterID: "c"})
 	for after := range own + 1 {
-		if _, kept := b.r.EventsAfter(after, 10); kept {
+		if _, kept := b.r.History().EventsAfter(after, 10); kept {
 			t.Fatalf("events after %d are told, though they were of another past", after)
 		}
 	}
 	b.grant("c")
-	if events, kept := b.r.EventsAfter(own+1, 10); !kept || len(events) != 1 {
+	if events, kept := b.r.History().EventsAfter(own+1, 10); !kept || len(events) != 1 {
 		t.Fatalf("%d events after the restart, %v", len(events), kept)
 	}
-	if _, kept := b.r.RevisionAt(8_000_000); kept {
+	if _, kept := b.r.History().RevisionAt(8_000_000); kept {
 		t.Fatal("the past is told as if it had been that of the backup")
 	}
 }

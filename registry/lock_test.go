@@ -12,6 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/lock"
 	"github.com/rollcall/rollcall/registry/policy"
@@ -235,7 +236,7 @@ func TestLocksExcludeAndSurviveRestarts(t *testing.T) {
 				delete(working, c.Epoch)
 			}
 			for _, e := range out.Events {
-				if e.Type == EventExpired {
+				if e.Type == history.EventExpired {
 					delete(working, e.Epoch)
 				}
 			}
@@ -291,7 +292,7 @@ func drawLockCommand(t *rapid.T, s *State) Command {
 	c.Grant.TTL, c.Try = rapid.Uint32Range(500, 6000).Draw(t, "ttl"), rapid.IntRange(0, 3).Draw(t, "try") == 0
 	id := c.Grant.ID
 	l, alive := s.Leases().Get("ns", id)
-	if ended, _ := s.Certificate("ns", id); !alive {
+	if ended, _ := s.History().EndRecord("ns", id); !alive {
 		l.Epoch = ended.Epoch
 	}
 	return rapid.SampledFrom([]Command{

@@ -130,9 +130,9 @@ func (s *State) checkEpoch(ns, id string, epoch uint64) (Result, bool) {
 		r.CurrentEpoch = s.leases.At(slot).Epoch
 		return r, true
 	}
-	c := s.certificates.ofEpoch(ns, id, epoch)
+	c := s.history.EndOfEpoch(ns, id, epoch)
 	if c == nil {
-		c = s.certificates.newest(ns, id)
+		c = s.history.NewestEnd(ns, id)
 	}
 	if c == nil {
 		return s.unchangedResult(core.NotFound), true

@@ -31,7 +31,7 @@ func (v mailView) TicketOwner(slot uint32) (string, bool) {
 func (v mailView) IsPersonal(slot uint32) bool { return v.state.leases.At(slot).IsPersonal() }
 
 func (v mailView) WasPersonal(ns, id string) bool {
-	ended := v.state.certificates.newest(ns, id)
+	ended := v.state.history.NewestEnd(ns, id)
 	return ended != nil && lease.IsPersonal(id, ended.Details.Relations().Owner, ended.Port)
 }
 

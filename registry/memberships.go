@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -156,7 +157,7 @@ func (m memberships) resync(who member) {
 			left--
 			m.s.core.NextRevision()
 			m.s.rewriteLease(before.Slot, &after)
-			m.s.emitEvent(EventUpdated, &before, new(m.s.leases.Copy(before.Slot)), nil)
+			m.s.emitEvent(history.EventUpdated, &before, new(m.s.leases.Copy(before.Slot)), nil)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -59,7 +60,7 @@ type answer struct {
 	buried          int
 	beats           []BeatResult
 	replaced        uint64
-	event           EventType
+	event           history.EventType
 	created, silent bool
 }
 
@@ -108,7 +109,7 @@ func (m *model) say(code core.Code) answer {
 	return answer{code: code, revision: m.revision, silent: true}
 }
 
-func (m *model) event(kind EventType, epoch uint64) answer {
+func (m *model) event(kind history.EventType, epoch uint64) answer {
 	return answer{code: core.OK, revision: m.revision, event: kind, epoch: epoch}
 }
 
@@ -148,9 +149,9 @@ func (m *model) grant(c *Grant) answer {
 		return a
 	}
 	m.next()
-	a := m.event(EventRegistered, m.revision)
+	a := m.event(history.EventRegistered, m.revision)
 	if l != nil {
-		a.event, a.replaced = EventReplaced, l.Epoch
+		a.event, a.replaced = history.EventReplaced, l.Epoch
 		m.end(l, lease.CauseReplaced)
 	}
 	a.created = l == nil
@@ -247,7 +248,7 @@ func (m *model) release(a *answer, l *modelLease, b BeatResult) {
 	if b.Code == core.OK && l.State == lease.Held {
 		m.next()
 		l.State, l.Resumes, l.HeldReason, l.Revision = l.Resumes, 0, "", m.revision
-		a.revision, a.event, a.silent = m.revision, EventReleased, false
+		a.revision, a.event, a.silent = m.revision, history.EventReleased, false
 	}
 }
 
@@ -285,9 +286,9 @@ func (m *model) patch(c *Patch) answer {
 		return a
 	}
 	m.next()
-	kind := EventUpdated
+	kind := history.EventUpdated
 	if !l.Drains() && to.Drains() {
-		kind = EventDraining
+		kind = history.EventDraining
 	}
 	to.Revision = m.revision
 	l.Lease = to
@@ -297,7 +298,7 @@ func (m *model) patch(c *Patch) answer {
 func (m *model) leave(c *Leave) answer {
 	who := core.Identity{NS: c.NS, ID: c.ID}
 	if l := m.leases[who]; l != nil && l.Epoch == c.Epoch {
-		return m.finish(l, lease.CauseLeft, EventLeft)
+		return m.finish(l, lease.CauseLeft, history.EventLeft)
 	}
 	freed := m.releaseBlocked(who, c.Epoch)
 	for _, e := range m.ended {
@@ -312,7 +313,7 @@ func (m *model) leave(c *Leave) answer {
 	return m.gone(who, c.Epoch)
 }
 
-func (m *model) finish(l *modelLease, cause lease.Cause, kind EventType) answer {
+func (m *model) finish(l *modelLease, cause lease.Cause, kind history.EventType) answer {
 	m.next()
 	m.end(l, cause)
 	a := m.event(kind, 0)
@@ -329,7 +330,7 @@ func (m *model) repeat(e modelEnd) answer {
 func (m *model) evict(c *Evict) answer {
 	who := core.Identity{NS: c.NS, ID: c.ID}
 	if l := m.leases[who]; l != nil {
-		return m.finish(l, lease.CauseEvicted, EventEvicted)
+		return m.finish(l, lease.CauseEvicted, history.EventEvicted)
 	}
 	for _, e := range slices.Backward(m.ended) {
 		if e.NS == c.NS && e.ID == c.ID && e.cause == lease.CauseEvicted {
@@ -469,7 +470,7 @@ func compareLeases(t *rapid.T, s *State, m *model) {
 		}
 	}
 	for _, e := range m.ended {
-		c, ok := s.EndRecordOf(e.Epoch)
+		c, ok := s.History().EndRecordOf(e.Epoch)
 		if !ok || c.Cause != e.cause || c.Revision != e.revision || c.LastSeq != e.Seq || c.Missed != e.Missed || c.Service != e.Spec.Service {
 			t.Fatalf("certificate of %d is %+v, want %+v", e.Epoch, c, e)
 		}

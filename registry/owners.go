@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 )
@@ -38,7 +39,7 @@ func (s *State) overOwnerLimit(c *Grant) bool {
 }
 
 // notePresence says in an event, which has been applied, whether an owner came, went or has another status.
-func (s *State) notePresence(ev *Event) {
+func (s *State) notePresence(ev *history.Event) {
 	var left string // the owner of the device that ended
 	if ev.EndRecord != nil && ev.Before.Spec.IsDevice() {
 		left = ev.Before.Spec.Owner
@@ -46,7 +47,7 @@ func (s *State) notePresence(ev *Event) {
 			ev.OwnerLast, ev.LastSeen = true, o.LastSeen()
 		}
 	}
-	if ev.Type == EventRegistered || ev.Type == EventReplaced {
+	if ev.Type == history.EventRegistered || ev.Type == history.EventReplaced {
 		spec := &ev.Lease.Spec
 		ev.OwnerFirst = spec.IsDevice() && spec.Owner != left && len(s.owners.Find(ev.NS, spec.Owner).Devices) == 1
 	}

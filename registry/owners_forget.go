@@ -54,7 +54,7 @@ func (s *State) mailboxOfOwner(c *ForgetOwner) string {
 	if _, alive := s.leases.FindID(c.NS, c.Mailbox); alive {
 		return ""
 	}
-	if last := s.certificates.newest(c.NS, c.Mailbox); last != nil {
+	if last := s.history.NewestEnd(c.NS, c.Mailbox); last != nil {
 		if spec, _ := last.Spec(); spec.Owner != c.Owner {
 			return ""
 		}

@@ -7,6 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -63,7 +64,7 @@ func TestProfileNeverGoesBack(t *testing.T) {
 
 			shown := b.entry(c).Events
 			for _, l := range b.r.List(Query{NS: "ns", Owner: "ann", Limit: 100}).Leases {
-				shown = append(shown, Event{Lease: &l})
+				shown = append(shown, history.Event{Lease: &l})
 			}
 			for _, ev := range shown {
 				if ev.Lease != nil && ev.Lease.Spec.Person.Profile != fmt.Sprint(newest) {

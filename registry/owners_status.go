@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/internal/owners"
 	"github.com/rollcall/rollcall/registry/lease"
 )
@@ -62,7 +63,7 @@ func (s *State) settleStatus(o *owners.Owner) {
 			s.noteSighting(&before, lease.CauseLeft)
 		}
 		s.rewriteLease(slot, &after)
-		s.emitEvent(EventUpdated, &before, new(s.leases.Copy(slot)), nil)
+		s.emitEvent(history.EventUpdated, &before, new(s.leases.Copy(slot)), nil)
 	}
 	s.owners.NoteStatus(o, status)
 }
@@ -100,16 +101,4 @@ func (s *State) appendOwnChildren(slots []uint32, device uint64, left int) ([]ui
 		return left > 0
 	})
 	return slots, left
-}
-
-// Followed says how an event looks to followers, to whom an invisible owner is offline. came: the
-// owner of Lease is online now. went: the owner of Before is offline now. changed: the owner of Lease
-// stays online with another status.
-func (ev *Event) Followed() (came, went, changed bool) {
-	is := (ev.OwnerFirst || ev.OwnerStatus) && ev.Lease.Spec.Person.Status != lease.StatusInvisible
-	was := (ev.OwnerLast || ev.OwnerStatus) && ev.Before.Spec.Person.Status != lease.StatusInvisible
-	if ev.OwnerStatus && is && was {
-		return false, false, true
-	}
-	return is, was, false
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/policy"
 )
@@ -64,10 +65,10 @@ func TestStatusFollowsFromChoicesAndDevices(t *testing.T) {
 			if loaded.r, err = saved.loaded(); err != nil || s.Digest() != loaded.r.Digest() {
 				rt.Fatalf("the replicas differ: %v", err)
 			}
-			logged, _ := loaded.r.EventsAfter(before, 100)
-			kept, _ := s.AppendKeptEvents(make([]KeptEvent, 0, 100), before)
+			logged, _ := loaded.r.History().EventsAfter(before, 100)
+			kept, _ := s.History().AppendKeptEvents(make([]history.KeptEvent, 0, 100), before)
 			for i, ev := range logged {
-				var short Change
+				var short history.Change
 				if kept[i].Read(&short); ev.Before != nil && short.Before.Epoch != ev.Before.Epoch || len(kept[i].record.appendKeys(nil, lease.ByService)) == 0 {
 					rt.Fatalf("%+v is outlined as %+v", ev, short)
 				}

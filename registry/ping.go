@@ -118,7 +118,7 @@ func (c *Ping) applyAndEnd(s *State, ends bool) Result {
 	slot, alive := s.leases.FindID(c.NS, c.ID)
 	var last lease.Lease
 	if !alive {
-		last = s.certificates.lastPinged(c.NS, c.ID)
+		last = s.lastPinged(c.NS, c.ID)
 	} else if last = s.leases.Copy(slot); !last.Spec.Pinged {
 		return s.presentLease(core.Taken, slot)
 	}
@@ -147,8 +147,8 @@ func (c *Ping) applyAndEnd(s *State, ends bool) Result {
 }
 
 // lastPinged returns the Spec and the TTL of an id's newest end record, if that is of a pinged lease.
-func (k *certificates) lastPinged(ns, id string) lease.Lease {
-	if c := k.newest(ns, id); c != nil {
+func (s *State) lastPinged(ns, id string) lease.Lease {
+	if c := s.history.NewestEnd(ns, id); c != nil {
 		if spec, _ := c.Spec(); spec.Pinged {
 			return lease.Lease{Spec: spec, TTL: c.TTL}
 		}
@@ -161,7 +161,7 @@ func (s *State) InheritedByPing(ns, id string) lease.Spec {
 	if slot, alive := s.leases.FindID(ns, id); alive {
 		return s.leases.Copy(slot).Spec
 	}
-	return s.certificates.lastPinged(ns, id).Spec
+	return s.lastPinged(ns, id).Spec
 }
 
 // updatePinged gives a pinged lease the Spec and the TTL of g. That is one event, or none if

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/policy"
 )
@@ -167,16 +168,16 @@ func TestEndRecordOfAJobIsKeptLonger(t *testing.T) {
 		b.ping(Ping{Service: new("cron"), Failed: true})
 		b.disk.flush(b.r.State)
 		b.restart()
-		b.commit(&Serve{Term: b.at.Term, ClusterID: "c", Retention: Retention{CertificateMS: uint64(age / ms), CertificateMax: 2}})
+		b.commit(&Serve{Term: b.at.Term, ClusterID: "c", Retention: Retention{History: history.Limits{EndMS: uint64(age / ms), EndMax: 2}}})
 		for range 3 {
 			b.commit(&Grant{NS: "busy", ID: "a", TTL: 1000}, &Evict{NS: "busy", ID: "a"})
 		}
 		b.follow(want - time.Minute)
-		if traces := b.r.AppendEndedInstances(nil); len(traces) != 1 || b.r.certificates.lastPinged("ns", "job").Spec.Service != "cron" {
+		if traces := b.r.AppendEndedInstances(nil); len(traces) != 1 || b.r.lastPinged("ns", "job").Spec.Service != "cron" {
 			t.Errorf("certificate-age %v: the job is forgotten before %v: %+v", age, want, traces)
 		}
 		b.follow(2 * time.Minute)
-		if _, kept := b.r.Certificate("ns", "job"); kept {
+		if _, kept := b.r.History().EndRecord("ns", "job"); kept {
 			t.Errorf("certificate-age %v: the job is kept after %v", age, want)
 		}
 	}
@@ -194,7 +195,7 @@ func TestOldDeathsOfAJobGoWithTheNewerEndOfItsID(t *testing.T) {
 	b.disk.flush(b.r.State)
 	b.check()
 	b.restart()
-	if c, kept := b.r.Certificate("ns", "job"); kept || b.r.IDCount() != 2 {
+	if c, kept := b.r.History().EndRecord("ns", "job"); kept || b.r.IDCount() != 2 {
 		t.Errorf("%d end records are kept, of the job %+v", b.r.IDCount(), c)
 	}
 }
@@ -204,13 +205,13 @@ func TestScanOfEndsContinuesAfterAForgottenJob(t *testing.T) {
 	for i := range browseStep + 2 {
 		b.commit(&Ping{NS: "ns", ID: fmt.Sprint(i), TTL: 1000, Failed: true})
 	}
-	sc, visits := endScan{list: pingedEnds}, 0
-	visit := func(*certificate, bool) { visits++ }
-	b.r.certificates.stepEnds(&sc, visit)
+	sc, visits := history.EndScan{list: history.pingedEnds}, 0
+	visit := func(*history.End, bool) { visits++ }
+	b.r.history.ScanEnds(&sc, visit)
 	next := fmt.Sprint(browseStep)
 	b.commit(&Grant{NS: "ns", ID: next, TTL: 1000}, &Evict{NS: "ns", ID: next})
 	b.follow(25 * time.Hour)
-	for b.r.certificates.stepEnds(&sc, visit) {
+	for b.r.history.ScanEnds(&sc, visit) {
 	}
 	if visits != browseStep+1 {
 		t.Errorf("%d visits of %d end records", visits, browseStep+1)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/internal/owners"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
@@ -41,7 +42,7 @@ func (b *bench) mustGrant(c *Grant) *lease.Lease {
 }
 
 // wantEvents applies commands as one entry, and compares its events with a list such as "left a last".
-func (b *bench) wantEvents(want string, commands ...Command) []Event {
+func (b *bench) wantEvents(want string, commands ...Command) []history.Event {
 	b.t.Helper()
 	var got []string
 	events := b.entry(commands...).Events
@@ -78,7 +79,7 @@ func TestChildrenEndForTheCauseOfTheirParent(t *testing.T) {
 		granted := b.mustGrant(c)
 		b.wantEvents(want, end(parent))
 		b.reload()
-		ended, _ := b.r.Certificate("ns", "c")
+		ended, _ := b.r.History().EndRecord("ns", "c")
 		if spec, _ := ended.Spec(); !ended.WithParent || !reflect.DeepEqual(spec, granted.Spec) {
 			t.Errorf("%s: the end record is %+v with %+v", want, ended, spec)
 		}
@@ -105,8 +106,8 @@ func TestCascadeSurvivesALoadAndSparesAChildThatWasRegisteredAgain(t *testing.T)
 }
 
 func TestParentsEndRecordOutlastsItsChildren(t *testing.T) {
-	limits := map[string]Retention{"count": {CertificateMax: 1}, "age": {CertificateMS: 1}}
-	for level, want := range map[uint32]EventType{core.OrphanRules - 1: EventLeft, core.OrphanRules: EventExpired} {
+	limits := map[string]Retention{"count": {History: history.Limits{EndMax: 1}}, "age": {History: history.Limits{EndMS: 1}}}
+	for level, want := range map[uint32]history.EventType{core.OrphanRules - 1: history.EventLeft, core.OrphanRules: history.EventExpired} {
 		for name, retention := range limits {
 			t.Run(fmt.Sprint(name, " at level ", level), func(t *testing.T) {
 				b := newBenchAt(t, &SetRules{Level: level})
@@ -122,7 +123,7 @@ func TestParentsEndRecordOutlastsItsChildren(t *testing.T) {
 				b.entry()
 				b.reload()
 				b.wantEvents(fmt.Sprint(want, " d", 3*cascadeStep), &Check{})
-				if _, kept := b.r.EndRecordOf(parent.Epoch); kept {
+				if _, kept := b.r.History().EndRecordOf(parent.Epoch); kept {
 					t.Error("the parent's end record is kept after its last child has ended")
 				}
 			})
@@ -188,7 +189,7 @@ func TestChildLivesByItsParentsHeartbeatsOrItsOwnTTL(t *testing.T) {
 	if !alive || member.TTL != own.TTL || member.RenewedAt != own.RenewedAt || f.r.Expiry().Remaining(member.Slot, f.mono) != f.r.Expiry().Remaining(own.Slot, f.mono) {
 		t.Errorf("the child is %+v beside %+v", member, own)
 	}
-	if ended, _ := f.r.Certificate("ns", "flag"); ended.Cause != lease.CauseExpired || ended.WithParent {
+	if ended, _ := f.r.History().EndRecord("ns", "flag"); ended.Cause != lease.CauseExpired || ended.WithParent {
 		t.Errorf("the flag ended as %+v", ended)
 	}
 }
@@ -206,16 +207,16 @@ func TestChildrenShareTheHoldOfTheirParentAndDoNotCountTowardsIt(t *testing.T) {
 	f.setSilent(0, 20, true)
 	f.runFor(2 * time.Second)
 	child, _ := f.r.Leases().Get("ns", "c1")
-	if f.countEvents(EventHeld) != 220 || f.r.Leases().Len() != 220 || f.r.Leases().CountHeld() != 20 || !strings.HasPrefix(child.HeldReason, "20 of 20 ") {
-		t.Fatalf("%d held of %d: %+v", f.countEvents(EventHeld), f.r.Leases().Len(), child)
+	if f.countEvents(history.EventHeld) != 220 || f.r.Leases().Len() != 220 || f.r.Leases().CountHeld() != 20 || !strings.HasPrefix(child.HeldReason, "20 of 20 ") {
+		t.Fatalf("%d held of %d: %+v", f.countEvents(history.EventHeld), f.r.Leases().Len(), child)
 	}
 	if out := f.apply(&Renew{Beats: Beats{}.Append(child.Epoch, 1)}); len(out.Events) > 0 {
 		t.Errorf("a child has released itself: %+v", out.Events)
 	}
 	f.setSilent(0, 20, false)
 	f.runFor(time.Second)
-	if f.countEvents(EventReleased) != 220 || f.r.Leases().Len() != 220 {
-		t.Errorf("%d released, %d live", f.countEvents(EventReleased), f.r.Leases().Len())
+	if f.countEvents(history.EventReleased) != 220 || f.r.Leases().Len() != 220 {
+		t.Errorf("%d released, %d live", f.countEvents(history.EventReleased), f.r.Leases().Len())
 	}
 }
 
@@ -254,7 +255,7 @@ func TestDeviceBehindAGatewayWasLastSeenWithIt(t *testing.T) {
 
 func TestLastSeenAndEndRecordsHaveLimitsOfTheirOwn(t *testing.T) {
 	b := newPresenceBench(t)
-	b.entry(&Serve{Term: 1, ClusterID: "c", Retention: Retention{CertificateMax: 3}})
+	b.entry(&Serve{Term: 1, ClusterID: "c", Retention: Retention{History: history.Limits{EndMax: 3}}})
 	b.r.owners.LimitSightings(2, 4)
 	visit := func(ns, owner string) {
 		b.entry(&Grant{NS: ns, ID: owner, TTL: 1000, Spec: lease.Spec{Owner: owner}}, &Evict{NS: ns, ID: owner})
@@ -268,7 +269,7 @@ func TestLastSeenAndEndRecordsHaveLimitsOfTheirOwn(t *testing.T) {
 	for range 10 {
 		b.entry(childOf(parent, "flag", "room"), &Leave{NS: "ns", ID: "flag", Epoch: b.r.core.Revision + 1})
 	}
-	if _, kept := b.r.Certificate("busy", "a"); !kept || len(b.r.certificates.byEpoch) != 6 || b.r.Flapping("ns", "flag", b.r.core.ClusterMS) {
+	if _, kept := b.r.History().EndRecord("busy", "a"); !kept || b.r.history.CountEnds() != 6 || b.r.History().Flapping("ns", "flag", b.r.core.ClusterMS) {
 		t.Errorf("flags have pushed out an end record, are not limited, or flap")
 	}
 	if !seen("quiet", "ann") || seen("busy", "a") || !seen("busy", "b") {
@@ -287,12 +288,12 @@ func TestLastSeenAndEndRecordsHaveLimitsOfTheirOwn(t *testing.T) {
 
 func TestLargeEndRecordsGiveWay(t *testing.T) {
 	b := newPresenceBench(t)
-	b.r.certificates.lists[0].detailBytes = maxDetailBytes - 250
+	b.r.certificates.lists[0].detailBytes = history.maxDetailBytes - 250
 	for _, id := range []string{"a", "b", "c"} {
 		b.entry(&Grant{NS: "ns", ID: id, TTL: 1000, Spec: lease.Spec{Address: strings.Repeat("x", 100)}}, &Evict{NS: "ns", ID: id})
 	}
-	if _, kept := b.r.Certificate("ns", "a"); kept || len(b.r.certificates.byEpoch) != 2 {
-		t.Errorf("%d end records are kept", len(b.r.certificates.byEpoch))
+	if _, kept := b.r.History().EndRecord("ns", "a"); kept || b.r.history.CountEnds() != 2 {
+		t.Errorf("%d end records are kept", b.r.history.CountEnds())
 	}
 }
 
@@ -348,7 +349,7 @@ func TestPresenceFollowsFromTheLeases(t *testing.T) {
 			}
 			before := steady.r.core.Revision
 			events := steady.entry(c).Events
-			logged, _ := steady.r.EventsAfter(before, 100)
+			logged, _ := steady.r.History().EventsAfter(before, 100)
 			for i, ev := range events {
 				if ev.OwnerLast {
 					delete(online, ev.Before.Spec.Owner)

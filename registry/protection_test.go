@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
@@ -28,7 +29,7 @@ type fleet struct {
 // sighting is one event, and when it was applied.
 type sighting struct {
 	at    time.Duration
-	kind  EventType
+	kind  history.EventType
 	epoch uint64
 }
 
@@ -144,7 +145,7 @@ func (f *fleet) setSilent(from, to int, silent bool) {
 }
 
 // countEvents returns how many events of a type were applied.
-func (f *fleet) countEvents(kind EventType) (n int) {
+func (f *fleet) countEvents(kind history.EventType) (n int) {
 	for _, s := range f.seen {
 		if s.kind == kind {
 			n++
@@ -156,7 +157,7 @@ func (f *fleet) countEvents(kind EventType) (n int) {
 // checkCounts compares how many were held, buried and released so far.
 func (f *fleet) checkCounts(held, buried, released int) {
 	f.t.Helper()
-	if h, b, r := f.countEvents(EventHeld), f.countEvents(EventExpired), f.countEvents(EventReleased); h != held || b != buried || r != released {
+	if h, b, r := f.countEvents(history.EventHeld), f.countEvents(history.EventExpired), f.countEvents(history.EventReleased); h != held || b != buried || r != released {
 		f.t.Fatalf("at %v: %d held, %d buried, %d released, want %d, %d, %d (%+v)", f.mono, h, b, r, held, buried, released, f.r.Leases().Holds(f.r.core.ClusterMS))
 	}
 }
@@ -212,11 +213,11 @@ func TestGuardBuriesAsManyAsTheThresholdThenHolds(t *testing.T) {
 		f.runFor(300 * ms) // one after the other falls silent
 	}
 	f.runFor(time.Second)
-	if buried := f.countEvents(EventExpired); buried < 30 {
+	if buried := f.countEvents(history.EventExpired); buried < 30 {
 		t.Fatalf("%d buried", buried)
 	}
-	first := slices.IndexFunc(f.seen, func(s sighting) bool { return s.kind == EventHeld })
-	if before := len(slices.DeleteFunc(slices.Clone(f.seen[:first]), func(s sighting) bool { return s.kind != EventExpired })); before != 30 {
+	first := slices.IndexFunc(f.seen, func(s sighting) bool { return s.kind == history.EventHeld })
+	if before := len(slices.DeleteFunc(slices.Clone(f.seen[:first]), func(s sighting) bool { return s.kind != history.EventExpired })); before != 30 {
 		t.Errorf("%d buried before the first was held", before)
 	}
 }
@@ -284,7 +285,7 @@ func TestHeldAreBuriedAtTheRate(t *testing.T) {
 	f.checkCounts(60, 1, 0)
 	for second := 1; second <= 4; second++ {
 		f.runFor(time.Second)
-		if n := f.countEvents(EventExpired); n-1 < 5*(second-1) || n-1 > 5*(second+1) {
+		if n := f.countEvents(history.EventExpired); n-1 < 5*(second-1) || n-1 > 5*(second+1) {
 			t.Errorf("%d buried after %d s at 5 a second", n-1, second)
 		}
 	}
@@ -295,7 +296,7 @@ func TestNobodyWhoLeavesIsHeldBack(t *testing.T) {
 	f.setSilent(0, 40, true)
 	f.runFor(1500 * ms)
 	f.apply(&Leave{NS: "ns", ID: "w0000", Epoch: f.epochs[0]}, &Evict{NS: "ns", ID: "w0001"}, &Grant{NS: "ns", ID: "w0002", TTL: 10_000})
-	if f.countEvents(EventLeft) != 1 || f.countEvents(EventEvicted) != 1 || f.countEvents(EventReplaced) != 1 || f.r.Leases().CountHeld() != 37 {
+	if f.countEvents(history.EventLeft) != 1 || f.countEvents(history.EventEvicted) != 1 || f.countEvents(history.EventReplaced) != 1 || f.r.Leases().CountHeld() != 37 {
 		t.Errorf("%d held after %+v", f.r.Leases().CountHeld(), f.seen[len(f.seen)-3:])
 	}
 	f.runFor(100 * ms)

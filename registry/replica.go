@@ -25,7 +25,7 @@ func NewReplica(node string) *Replica {
 	tracker := expiry.NewTracker(node, expiry.Sources{
 		Core:         &s.core,
 		Leases:       s.Leases(),
-		Ends:         s,
+		Ends:         s.History(),
 		Contenders:   s.Locks(),
 		Declarations: s.Tables(),
 	})

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 // Decide returns the commands for the tracker's decision about overdue leases: an Expire or nil, and
@@ -61,7 +62,7 @@ func (r *Replica) noteRetries(e *Entry, out *Outcome) {
 func (r *Replica) noteExpirations(e *Entry, out *Outcome) {
 	for i := range out.Events {
 		ev := &out.Events[i]
-		if ev.Type != EventExpired {
+		if ev.Type != history.EventExpired {
 			continue
 		}
 

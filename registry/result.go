@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
@@ -67,7 +68,7 @@ type Outcome struct {
 	Index    uint64
 	Revision uint64   // of the registry after the entry
 	Results  []Result // one for each command
-	Events   []Event
+	Events   []history.Event
 	Holds    int // number of holds that began
 	// Mail lists the mailboxes whose readers should look again, because a message was
 	// sent, requeued or nacked. Each is listed once.

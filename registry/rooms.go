@@ -33,7 +33,7 @@ func (s *State) IsClosedToTickets(ns, id string) bool {
 		return !l.IsPersonal() || !l.ByTicket()
 	}
 
-	ended, known := s.Certificate(ns, id)
+	ended, known := s.history.EndRecord(ns, id)
 	owner := ended.Details.Relations().Owner
 	return known && (!lease.IsPersonal(id, owner, ended.Port) || !ticketid.Matches(id, owner))
 }

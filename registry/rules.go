@@ -58,7 +58,7 @@ func (s *State) Rules() uint32 { return s.core.Rules }
 
 // Unchanged tells whether nothing has happened since the cluster began. Tokens and
 // quotas do not count.
-func (s *State) Unchanged() bool { return s.core.Revision-s.skips.total == s.first }
+func (s *State) Unchanged() bool { return s.core.Revision-s.skips.total == s.core.First }
 
 // revisionsPerMilli is how many revisions a new cluster, and a restored one, skips for each
 // millisecond since 1970. That is more than any cluster can have used, so that no revision
@@ -71,18 +71,9 @@ func FirstRevision(wall int64) uint64 { return uint64(max(0, wall)) * revisionsP
 
 // beginAt sets the first revision of a state in which nothing has happened.
 func (s *State) beginAt(revision uint64) {
-	s.core.Revision, s.first = revision, revision
-	s.events.dropped, s.events.stored = dropped{revision, s.core.Wall}, revision
+	s.core.Revision, s.core.First = revision, revision
+	s.history.ForgetAllEvents()
 	s.mail.RaiseFloor(revision)
-}
-
-// effectiveRevision returns the revision that a reader means: 0 is where the cluster
-// began.
-func (s *State) effectiveRevision(revision uint64) uint64 {
-	if revision == 0 {
-		return s.first
-	}
-	return revision
 }
 
 // wallStepBack is by how many milliseconds the time of an entry must be behind

@@ -33,10 +33,10 @@ func TestANewClusterBeginsBeyondEarlierOnes(t *testing.T) {
 	if m := b.send(newSend(1)); m.Offset != first+1 {
 		t.Errorf("offset %d, want %d", m.Offset, first+1)
 	}
-	if events, kept := b.r.EventsAfter(0, 10); !kept || len(events) != 1 {
+	if events, kept := b.r.History().EventsAfter(0, 10); !kept || len(events) != 1 {
 		t.Errorf("events since the beginning: %d, kept %v", len(events), kept)
 	}
-	if _, kept := b.r.EventsAfter(8, 10); kept {
+	if _, kept := b.r.History().EventsAfter(8, 10); kept {
 		t.Error("a position of an earlier cluster is taken for one of this")
 	}
 	if _, kept := b.r.ListAt(Query{NS: "ns", Limit: 9}, 8); kept {
@@ -45,7 +45,7 @@ func TestANewClusterBeginsBeyondEarlierOnes(t *testing.T) {
 	if page, kept := b.r.ListAt(Query{NS: "ns", Limit: 9}, 0); !kept || len(page.Leases) != 0 {
 		t.Errorf("as of the beginning: %d leases, kept %v", len(page.Leases), kept)
 	}
-	if revision, kept := b.r.RevisionAt(5); !kept || revision != first {
+	if revision, kept := b.r.History().RevisionAt(5); !kept || revision != first {
 		t.Errorf("the revision long ago is %d, kept %v", revision, kept)
 	}
 	if p := b.r.Mail().Messages("ns", "m", 5, 10, b.r.core.ClusterMS); len(p.Messages) != 1 || p.Gap != nil {
@@ -99,7 +99,7 @@ func TestTimeComesBackFromAWrongClock(t *testing.T) {
 	if got := b.r.core.Wall; got != b.wall {
 		t.Errorf("the time is %d, want %d", got, b.wall)
 	}
-	revision, kept := b.r.RevisionAt(noon)
+	revision, kept := b.r.History().RevisionAt(noon)
 	page, _ := b.r.ListAt(Query{NS: "ns", Limit: 9}, revision)
 	if !kept || len(page.Leases) != 3 {
 		t.Errorf("alive a minute ago: %d leases, want 3", len(page.Leases))
@@ -124,7 +124,7 @@ func TestACertificateSaysWhenTheLeaseWasRenewed(t *testing.T) {
 	renewed := b.wall
 	b.passTime(time.Minute)
 	b.applyOne(&Evict{NS: "ns", ID: "a"})
-	if c, ok := b.r.Certificate("ns", "a"); !ok || c.RenewedAt != renewed {
+	if c, ok := b.r.History().EndRecord("ns", "a"); !ok || c.RenewedAt != renewed {
 		t.Errorf("renewed at %d, want %d", c.RenewedAt, renewed)
 	}
 	b.check()

@@ -1,10 +1,10 @@
 package registry
 
 import (
-	"cmp"
 	"encoding/binary"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/internal/owners"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
@@ -57,19 +57,13 @@ func (c *Serve) apply(s *State) Result {
 	return s.unchangedResult(core.OK)
 }
 
-// Retention limits which certificates, events and messages are kept. Ages are in
-// cluster time.
+// Retention limits which end records, events, messages and last-seen times are kept.
 type Retention struct {
-	CertificateMS  uint64 // 0 takes the default, 24 h
-	CertificateMax uint32 // 0 takes the default, 100,000
-	EventMS        uint64 // 0 takes the default, 24 h
-	EventMax       uint32 // 0 takes the default, 100,000
-	EventBytes     uint64 // 0 takes the default, 64 MiB
-	Mail           mail.Limits
+	History history.Limits
+	Mail    mail.Limits
 
-	// These need BudgetRules. 0 is no limit beyond those of the rules.
-	CertificateBytes uint64 // the weight of each list of certificates
-	Sightings        uint32 // last-seen times of owners
+	// LastSeen limits the last-seen times of owners. It needs BudgetRules. 0 is no limit beyond those of the rules.
+	LastSeen uint32
 }
 
 func appendRetention(dst []byte, k Retention) []byte {
@@ -83,7 +77,7 @@ func appendRetention(dst []byte, k Retention) []byte {
 func (k *Retention) values() [14]uint64 {
 	m := &k.Mail
 	return [...]uint64{
-		k.CertificateMS, uint64(k.CertificateMax), k.EventMS, uint64(k.EventMax), k.EventBytes,
+		k.History.EndMS, uint64(k.History.EndMax), k.History.EventMS, uint64(k.History.EventMax), k.History.EventBytes,
 		uint64(m.Messages), m.Bytes, m.TotalBytes, uint64(m.MaxAttempts), uint64(m.Tombstones), m.TombstoneMS,
 		uint64(m.Dead), m.DeadMS, uint64(m.Idle),
 	}
@@ -91,8 +85,10 @@ func (k *Retention) values() [14]uint64 {
 
 func (r *reader) retention() Retention {
 	return Retention{
-		CertificateMS: r.Uvarint(), CertificateMax: r.Uvarint32(),
-		EventMS: r.Uvarint(), EventMax: r.Uvarint32(), EventBytes: r.Uvarint(),
+		History: history.Limits{
+			EndMS: r.Uvarint(), EndMax: r.Uvarint32(),
+			EventMS: r.Uvarint(), EventMax: r.Uvarint32(), EventBytes: r.Uvarint(),
+		},
 		Mail: mail.Limits{
 			Messages: r.Uvarint32(), Bytes: r.Uvarint(), TotalBytes: r.Uvarint(), MaxAttempts: r.Uvarint32(),
 			Tombstones: r.Uvarint32(), TombstoneMS: r.Uvarint(), Dead: r.Uvarint32(), DeadMS: r.Uvarint(), Idle: r.Uvarint32(),
@@ -101,20 +97,20 @@ func (r *reader) retention() Retention {
 }
 
 // hasBudget reports whether a field is set that needs BudgetRules.
-func (k *Retention) hasBudget() bool { return k.CertificateBytes != 0 || k.Sightings != 0 }
+func (k *Retention) hasBudget() bool { return k.History.EndBytes != 0 || k.LastSeen != 0 }
 
 // appendBudget appends the fields that need BudgetRules, if one is set.
 func appendBudget(dst []byte, k Retention) []byte {
 	if !k.hasBudget() {
 		return dst
 	}
-	return record.AppendUvarints(dst, k.CertificateBytes, uint64(k.Sightings))
+	return record.AppendUvarints(dst, k.History.EndBytes, uint64(k.LastSeen))
 }
 
 // budget adds to k the fields that appendBudget has appended.
 func (r *reader) budget(k Retention) Retention {
-	k.CertificateBytes = r.Uvarint()
-	k.Sightings = r.Uvarint32()
+	k.History.EndBytes = r.Uvarint()
+	k.LastSeen = r.Uvarint32()
 	if !k.hasBudget() {
 		r.Fail()
 	}
@@ -129,18 +125,15 @@ func DefaultRetention() Retention { return Retention{}.WithDefaults() }
 
 // WithDefaults returns r with the defaults in place.
 func (r Retention) WithDefaults() Retention {
-	r.CertificateMS = cmp.Or(r.CertificateMS, defaultCertificateMS)
-	r.CertificateMax = cmp.Or(r.CertificateMax, defaultCertificateMax)
-	r.EventMS = cmp.Or(r.EventMS, defaultEventMS)
-	r.EventMax = cmp.Or(r.EventMax, defaultEventMax)
-	r.EventBytes = cmp.Or(r.EventBytes, defaultEventBytes)
+	r.History = r.History.WithDefaults()
 	r.Mail = r.Mail.WithDefaults()
 	return r
 }
 
 // setRetention sets the limits of what is kept.
 func (s *State) setRetention(r Retention) {
-	s.retention, s.kept = r, r.WithDefaults()
+	s.retention = r
+	s.history.SetLimits(r.History)
 	s.mail.SetLimits(r.Mail)
 }
 
@@ -149,10 +142,5 @@ func (s *State) Retention() Retention { return s.retention }
 
 // hasExcessHistory reports whether a list exceeds its limit of number or size. Each entry trims only a part.
 func (s *State) hasExcessHistory() bool {
-	for i := range s.certificates.lists {
-		if s.certificates.lists[i].overLimit(&s.kept) {
-			return true
-		}
-	}
-	return s.events.isTooLarge(&s.kept) || s.owners.HasMoreSightings(s.kept.Sightings) || s.mail.HasTooManyIdle()
+	return s.history.ExceedsLimits() || s.owners.HasMoreSightings(s.retention.LastSeen) || s.mail.HasTooManyIdle()
 }

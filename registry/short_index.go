@@ -6,7 +6,7 @@ const shortening = 128
 
 // Origin returns the revision at which the cluster began or was last restored. Below rules level 3
 // it knows of no restore.
-func (s *State) Origin() uint64 { return max(s.first, s.origin) }
+func (s *State) Origin() uint64 { return max(s.core.First, s.origin) }
 
 // IndexOrigin returns the revision at which the revisions last jumped: Origin, or the end of a
 // later SkipRevisions.
@@ -29,7 +29,7 @@ func ShortIndex(revision, origin uint64) uint64 {
 // inferOrigin makes up for restores before OriginRules, which left no record. They show in indexes
 // that are ahead of the clock. Other clusters keep their origin, so that no index goes back.
 func (s *State) inferOrigin() {
-	if ShortIndex(s.core.Revision, s.first) > FirstRevision(s.core.Wall)/shortening {
+	if ShortIndex(s.core.Revision, s.core.First) > FirstRevision(s.core.Wall)/shortening {
 		s.origin = s.core.Revision
 	}
 }

@@ -9,13 +9,14 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
 func newBenchKeeping(t *testing.T, events uint32) *bench {
 	t.Helper()
 	b := newBench(t)
-	b.entry(&SetRules{Level: core.LatestRules}, &Serve{Term: 1, Retention: Retention{EventMax: events}})
+	b.entry(&SetRules{Level: core.LatestRules}, &Serve{Term: 1, Retention: Retention{History: history.Limits{EventMax: events}}})
 	return b
 }
 
@@ -43,33 +44,33 @@ func (b *bench) churn(random *rand.Rand, commands int) {
 func TestASievePassesExactlyTheEventsOfItsInterest(t *testing.T) {
 	b := newBenchKeeping(t, 3000)
 	b.churn(rand.New(rand.NewPCG(1, 2)), 4000)
-	start := b.r.OldestEvent() - 1
-	all, _ := b.r.EventsAfter(start, math.MaxInt32)
+	start := b.r.History().OldestEvent() - 1
+	all, _ := b.r.History().EventsAfter(start, math.MaxInt32)
 	for _, c := range []struct {
-		Interest
+		history.Interest
 		wants func(*lease.Lease) bool
 	}{
-		{Interest{NS: "rare"}, func(*lease.Lease) bool { return true }},
-		{Interest{NS: "ns", Service: "rare"}, func(l *lease.Lease) bool { return l.Spec.Service == "rare" }},
-		{Interest{NS: "ns", Prefix: "rar"}, func(l *lease.Lease) bool { return l.ID == "rare" }},
-		{Interest{NS: "ns", IDs: []string{"absent", "rare"}}, func(l *lease.Lease) bool { return l.ID == "rare" }},
-		{Interest{NS: "ns", Owners: []string{"rare", "absent"}}, func(l *lease.Lease) bool { return l.Spec.Owner == "rare" }},
-		{Interest{NS: "ns", Tags: []string{"a", "rare"}}, func(l *lease.Lease) bool { return l.Spec.Tags[1] == "rare" }},
+		{history.Interest{NS: "rare"}, func(*lease.Lease) bool { return true }},
+		{history.Interest{NS: "ns", Service: "rare"}, func(l *lease.Lease) bool { return l.Spec.Service == "rare" }},
+		{history.Interest{NS: "ns", Prefix: "rar"}, func(l *lease.Lease) bool { return l.ID == "rare" }},
+		{history.Interest{NS: "ns", IDs: []string{"absent", "rare"}}, func(l *lease.Lease) bool { return l.ID == "rare" }},
+		{history.Interest{NS: "ns", Owners: []string{"rare", "absent"}}, func(l *lease.Lease) bool { return l.Spec.Owner == "rare" }},
+		{history.Interest{NS: "ns", Tags: []string{"a", "rare"}}, func(l *lease.Lease) bool { return l.Spec.Tags[1] == "rare" }},
 	} {
-		want := slices.DeleteFunc(slices.Clone(all), func(e Event) bool {
+		want := slices.DeleteFunc(slices.Clone(all), func(e history.Event) bool {
 			return e.NS != c.NS || (e.Lease == nil || !c.wants(e.Lease)) && (e.Before == nil || !c.wants(e.Before))
 		})
-		var got []Event
-		for sv, upTo := NewSieve(c.Interest), start; upTo < b.r.Revision(); {
-			var some []Event
-			some, upTo, _ = b.r.SiftEvents(sv, upTo, 2)
+		var got []history.Event
+		for sv, upTo := history.NewBlockFilter(c.Interest), start; upTo < b.r.Revision(); {
+			var some []history.Event
+			some, upTo, _ = b.r.History().FilterEvents(sv, upTo, 2)
 			got = append(got, some...)
 		}
 		if len(want) == 0 || !reflect.DeepEqual(got, want) {
 			t.Errorf("%+v: %d events, want %d", c.Interest, len(got), len(want))
 		}
 	}
-	if _, _, kept := b.r.SiftEvents(NewSieve(Interest{NS: "ns"}), start-1, 1); kept {
+	if _, _, kept := b.r.History().FilterEvents(history.NewBlockFilter(history.Interest{NS: "ns"}), start-1, 1); kept {
 		t.Error("a forgotten event is skipped")
 	}
 }
@@ -78,15 +79,15 @@ func TestAScanFindsRareEventsInTheLogAndAmongEndRecords(t *testing.T) {
 	short, long := newBenchKeeping(t, 1000), newBenchKeeping(t, 10_000)
 	short.churn(rand.New(rand.NewPCG(3, 4)), 4000)
 	long.churn(rand.New(rand.NewPCG(3, 4)), 4000)
-	all, _ := long.r.EventsAfter(0, math.MaxInt32)
+	all, _ := long.r.History().EventsAfter(0, math.MaxInt32)
 	slices.Reverse(all)
-	for _, q := range []EventSelection{{NS: "ns", Died: true}, {NS: "ns", ID: "rare", Types: []EventType{EventReplaced}}} {
+	for _, q := range []history.EventSelection{{NS: "ns", Died: true}, {NS: "ns", ID: "rare", Types: []history.EventType{history.EventReplaced}}} {
 		q.Until = math.MaxInt64
-		sc := EventScan{EventSelection: q, Limit: 100}
-		for short.r.ScanEvents(&sc) {
+		sc := history.EventScan{EventSelection: q, Limit: 100}
+		for short.r.History().ScanEvents(&sc) {
 		}
-		want := slices.DeleteFunc(slices.Clone(all), func(e Event) bool { return !q.selects(&e) })
-		if got := sc.Events(); len(want) < 3 || !slices.EqualFunc(got, want, func(a, b Event) bool { return a.Revision == b.Revision }) {
+		want := slices.DeleteFunc(slices.Clone(all), func(e history.Event) bool { return !q.selects(&e) })
+		if got := sc.Events(); len(want) < 3 || !slices.EqualFunc(got, want, func(a, b history.Event) bool { return a.Revision == b.Revision }) {
 			t.Errorf("%+v: %d events, want %d", q, len(got), len(want))
 		}
 	}
@@ -94,33 +95,33 @@ func TestAScanFindsRareEventsInTheLogAndAmongEndRecords(t *testing.T) {
 
 // Each step reads a bounded number of records, so the steps count the records that were read.
 func TestReadsSkipTheRecordsOfOtherServices(t *testing.T) {
-	b := newBenchKeeping(t, 2*eventsAtOnce)
-	b.churn(rand.New(rand.NewPCG(5, 6)), 3*eventsAtOnce)
-	start, quiet := b.r.OldestEvent(), "quiet"
+	b := newBenchKeeping(t, 2*history.eventsAtOnce)
+	b.churn(rand.New(rand.NewPCG(5, 6)), 3*history.eventsAtOnce)
+	start, quiet := b.r.History().OldestEvent(), "quiet"
 	for name, c := range map[string]struct {
 		begin func() (step func() bool)
 		most  int
 	}{
 		"a watch": {func() func() bool {
-			sv, upTo := NewSieve(Interest{NS: "ns", Service: quiet}), start
-			return func() bool { _, upTo, _ = b.r.SiftEvents(sv, upTo, 1); return upTo < b.r.Revision() }
+			sv, upTo := history.NewBlockFilter(history.Interest{NS: "ns", Service: quiet}), start
+			return func() bool { _, upTo, _ = b.r.History().FilterEvents(sv, upTo, 1); return upTo < b.r.Revision() }
 		}, 1},
 		"a watch of a prefix": {func() func() bool {
-			sv, upTo := NewSieve(Interest{NS: "ns", Prefix: "idle-"}), start
-			return func() bool { _, upTo, _ = b.r.SiftEvents(sv, upTo, 1); return upTo < b.r.Revision() }
+			sv, upTo := history.NewBlockFilter(history.Interest{NS: "ns", Prefix: "idle-"}), start
+			return func() bool { _, upTo, _ = b.r.History().FilterEvents(sv, upTo, 1); return upTo < b.r.Revision() }
 		}, 1},
 		"a list of the past": {func() func() bool {
 			at := NewPageAt(Query{NS: "ns", Service: quiet, Limit: 1}, start)
 			return func() bool { _, done, _ := b.r.StepAt(at); return !done }
 		}, 1},
 		"a list of events": {func() func() bool {
-			sc := &EventScan{EventSelection: EventSelection{NS: "ns", Service: &quiet, Until: math.MaxInt64}, Limit: 1}
-			return func() bool { return b.r.ScanEvents(sc) }
-		}, 1 + endLists},
+			sc := &history.EventScan{EventSelection: history.EventSelection{NS: "ns", Service: &quiet, Until: math.MaxInt64}, Limit: 1}
+			return func() bool { return b.r.History().ScanEvents(sc) }
+		}, 1 + history.EndLists},
 		"a list of instances": {func() func() bool {
 			sc := &IDScan{Selection: Selection{NS: "ns", Service: &quiet}}
 			return func() bool { _, more := b.r.ScanIDs(sc, nil); return more }
-		}, 1 + endLists},
+		}, 1 + history.EndLists},
 	} {
 		var steps int
 		for range 2 { // the first read makes the summaries

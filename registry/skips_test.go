@@ -51,7 +51,7 @@ func TestSkipKeepsEventsLocksAndOffsets(t *testing.T) {
 	if got := b.send(newSend(2)).Offset; got != offset+1 {
 		t.Errorf("got offset %d, want %d", got, offset+1)
 	}
-	if events, kept := b.r.EventsAfter(holder-1, 10); !kept || len(events) != 3 {
+	if events, kept := b.r.History().EventsAfter(holder-1, 10); !kept || len(events) != 3 {
 		t.Errorf("got %d events (kept: %v), want the three contenders", len(events), kept)
 	}
 	if b.r.Origin() != origin || b.r.WasRestored() {

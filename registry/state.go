@@ -2,6 +2,7 @@ package registry
 
 import (
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/internal/owners"
 	"github.com/rollcall/rollcall/registry/lease"
@@ -16,26 +17,22 @@ import (
 type State struct {
 	core      core.State // what the topics share
 	clusterID string
-	first     uint64 // revision at which the cluster began
 	origin    uint64 // see Origin; 0 stands for first
 	skips     skips
 	retention Retention  // as it was set, 0 for a default
-	kept      Retention  // the same with the defaults in place
 	check     checkpoint // of the last Check
 	unserved  bool       // restored, and no Serve since
 
-	leases       lease.Table
-	certificates *certificates
-	events       eventLog
-	locks        *lock.Table
-	owners       *owners.Table
+	leases  lease.Table
+	history *history.Store
+	locks   *lock.Table
+	owners  *owners.Table
 
 	mail   *mail.Store
 	policy *policy.Store
 	tables *tables.Store
 	topics []core.Topic // see initTopics
 
-	image  image
 	replay replay
 	entry  entryContext
 	timer  timer
@@ -56,8 +53,7 @@ type entryContext struct {
 	unheard    bool  // nobody needs the results of beats
 	inTxn      bool  // the command is a step of a Txn, so a Leave does not come from the holder
 	begun      int   // holds that began
-	events     []Event
-	record     []byte // buffer for the record of an event
+	events     []history.Event
 
 	changedMembers  []member        // see memberships.markChanged
 	changedProfiles []*owners.Owner // see profiles.adopt
@@ -90,12 +86,11 @@ func (untimed) NoteRefusal(uint64)            {}
 
 func newState() *State {
 	s := &State{timer: untimed{}, cascadeStep: cascadeStep}
-	s.leases.Init(&s.core, s)
-	s.events.init(s.leases.HashID)
+	s.initTopics()
+	s.history = history.New(&s.core, s.Leases(), s.Tables())
+	s.leases.Init(&s.core, s.History())
 	s.locks = lock.New(&s.core, s.Leases())
 	s.owners = owners.New(&s.core)
-	s.initTopics()
-	s.certificates = newCertificates(&s.core, &s.leases.Reader, &s.image, s.tables.IsDeclared)
 	s.setRetention(Retention{})
 	return s
 }
@@ -141,12 +136,13 @@ func (s *State) Digest() uint64 {
 	h = digest.Mix(h, s.core.ClusterMS)
 	h = digest.Mix(h, uint64(s.core.Wall))
 	h = digest.MixString(h, s.clusterID)
-	h = digest.Mix(digest.Mix(h, s.events.dropped.revision), uint64(s.events.dropped.wall))
+	dropped, droppedAt := s.history.Dropped()
+	h = digest.Mix(digest.Mix(h, dropped), uint64(droppedAt))
 	if s.unserved {
 		h = digest.Mix(h, 1)
 	}
 	if s.core.Rules > 0 {
-		h = digest.Mix(digest.Mix(h, uint64(s.core.Rules)), s.first)
+		h = digest.Mix(digest.Mix(h, uint64(s.core.Rules)), s.core.First)
 	}
 	if s.origin > 0 {
 		h = digest.Mix(h, s.origin)
@@ -161,11 +157,10 @@ func (s *State) Digest() uint64 {
 		h = digest.Mix(h, v)
 	}
 	if s.retention.hasBudget() {
-		h = digest.Mix(digest.Mix(h, s.retention.CertificateBytes), uint64(s.retention.Sightings))
+		h = digest.Mix(digest.Mix(h, s.retention.History.EndBytes), uint64(s.retention.LastSeen))
 	}
 	return h
 }
 
-func digestEvent(revision uint64, record eventRecord) uint64 {
-	return digest.MixString(digest.Mix(revision, digest.SeedA), string(record))
-}
+// LastWall returns the wall time of the last entry, in Unix milliseconds.
+func (s *State) LastWall() int64 { return s.core.Wall }

@@ -88,9 +88,9 @@ func (s *State) PingedIdentities() (list []core.Identity) {
 		ns, id, _ := s.leases.Holder(epoch)
 		list = append(list, core.Identity{NS: ns, ID: id})
 	}
-	for who, c := range s.certificates.lists[pingedEnds].newest {
+	for c := range s.history.NewestPingedEnds() {
 		if c.Died() {
-			list = append(list, core.Identity{NS: who.NS, ID: who.ID})
+			list = append(list, core.Identity{NS: c.NS, ID: c.ID})
 		}
 	}
 	return list
@@ -99,11 +99,9 @@ func (s *State) PingedIdentities() (list []core.Identity) {
 // recallDevices recognizes the offline devices whose sightings were stored below DeviceRules, as far as their
 // end records are kept.
 func (s *State) recallDevices() error {
-	for i := range s.certificates.lists {
-		for c := s.certificates.lists[i].oldest; c != nil; c = c.next {
-			if o := s.owners.Find(c.NS, c.ID); o.WasSeen() && c.Details != "" && c.Details.Relations().Owner == c.ID {
-				s.owners.RecallDevice(o, c.Revision)
-			}
+	for c := range s.history.Ends() {
+		if o := s.owners.Find(c.NS, c.ID); o.WasSeen() && c.Details != "" && c.Details.Relations().Owner == c.ID {
+			s.owners.RecallDevice(o, c.Revision)
 		}
 	}
 	return nil
@@ -115,7 +113,7 @@ func (s *State) LatestSpec(ns, id string) (lease.Spec, bool) {
 		return l.Spec, true
 	}
 
-	c, ended := s.Certificate(ns, id)
+	c, ended := s.history.EndRecord(ns, id)
 	spec, _ := c.Spec()
 	spec.Service = c.Service
 	return spec, ended

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 )
@@ -77,5 +78,5 @@ func (c *LeaveIdle) apply(s *State) Result {
 	if l := s.leases.At(slot); l.Seq > c.Seq || !c.Always && !l.Relations().OnClose.Leaves {
 		return Result{Code: core.StaleSequence, Revision: s.core.Revision, CurrentSeq: l.Seq}
 	}
-	return s.endByCommand(slot, ending{cause: lease.CauseLeft}, EventLeft)
+	return s.endByCommand(slot, ending{cause: lease.CauseLeft}, history.EventLeft)
 }

@@ -233,8 +233,8 @@ func TestAnEvictionNamesItsToken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stored, _ := loaded.EndRecordOf(epoch)
-	events, _ := loaded.EventsAfter(epoch, 1)
+	stored, _ := loaded.History().EndRecordOf(epoch)
+	events, _ := loaded.History().EventsAfter(epoch, 1)
 	for where, c := range map[string]*lease.EndRecord{
 		"result": forwarded[0].EndRecord, "repeated result": forwarded[1].EndRecord, "record": &stored, "event": events[0].EndRecord,
 	} {

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/lock"
 	"github.com/rollcall/rollcall/registry/mail"
@@ -70,3 +71,6 @@ func (s *State) Policy() *policy.Reader { return &s.policy.Reader }
 
 // Tables returns the reader of the records of WriteIncidents.
 func (s *State) Tables() *tables.Reader { return &s.tables.Reader }
+
+// History returns the reader of the events and the end records.
+func (s *State) History() *history.Reader { return &s.history.Reader }

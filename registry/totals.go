@@ -35,15 +35,12 @@ func (s *State) LiveServices() []ServiceTrace {
 
 // AppendEndedInstances appends a trace for every kept end record of an instance.
 func (s *State) AppendEndedInstances(list []ServiceTrace) []ServiceTrace {
-	for i := range s.certificates.lists {
-		ended := &s.certificates.lists[i]
-		list = slices.Grow(list, ended.count)
-		for c := ended.oldest; c != nil; c = c.next {
-			if c.Service != "" && c.Details.IsInstance() {
-				pinged := c.Details.Relations().Pinged
-				job := pinged && c.Port == 0 && !c.Details.HasAddress()
-				list = append(list, ServiceTrace{c.NS, c.Service, c.Epoch, c.At, c.Cause == lease.CauseExpired, c.Failed, job, pinged})
-			}
+	list = slices.Grow(list, s.history.CountEnds())
+	for c := range s.history.Ends() {
+		if c.Service != "" && c.Details.IsInstance() {
+			pinged := c.Details.Relations().Pinged
+			job := pinged && c.Port == 0 && !c.Details.HasAddress()
+			list = append(list, ServiceTrace{c.NS, c.Service, c.Epoch, c.At, c.Cause == lease.CauseExpired, c.Failed, job, pinged})
 		}
 	}
 	return list

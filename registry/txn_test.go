@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/policy"
 )
@@ -19,7 +20,7 @@ func TestATxnHasAllOfItsEffectsOrNone(t *testing.T) {
 	b.wantCode(core.OK, &SetQuotas{policy.Quotas{Leases: 1}})
 	b.wantCode(core.OverQuota, txn)
 	b.wantCode(core.OK, &SetQuotas{}, &RenewNamed{"ns", "a", epoch, 1}) // a renewal breaks no condition
-	if events := b.entry(txn).Events; len(events) != 2 || events[0].Type != EventLeft || events[1].Lease.State != lease.Draining {
+	if events := b.entry(txn).Events; len(events) != 2 || events[0].Type != history.EventLeft || events[1].Lease.State != lease.Draining {
 		t.Fatalf("events: %+v", events)
 	}
 	b.wantCode(core.Superseded, txn)

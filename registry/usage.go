@@ -2,6 +2,7 @@ package registry
 
 import (
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
@@ -15,28 +16,21 @@ type Usage struct {
 	Tombstones core.Footprint
 	Incidents  core.Footprint // that have ended
 
-	Events    HistoryList
-	Ends      [endLists]HistoryList
-	Sightings HistoryList
-	Mailboxes HistoryList // empty ones
-}
-
-// HistoryList describes a list of records that Retention limits.
-type HistoryList struct {
-	core.Footprint
-	Count  int
-	Weight uint64 // what counts towards its limit of bytes, if it has one
+	Events    history.List
+	Ends      [history.EndLists]history.List
+	LastSeen  history.List
+	Mailboxes history.List // empty ones
 }
 
 // Lists returns all lists of the history.
-func (u *Usage) Lists() [endLists + 3]HistoryList {
-	return [...]HistoryList{u.Events, u.Ends[plainEnds], u.Ends[childEnds], u.Ends[pingedEnds], u.Sightings, u.Mailboxes}
+func (u *Usage) Lists() (lists [history.EndLists + 3]history.List) {
+	all := append(lists[:0], u.Events)
+	all = append(all, u.Ends[:]...)
+	return [len(lists)]history.List(append(all, u.LastSeen, u.Mailboxes))
 }
 
 // The footprints without strings. TestUsageMatchesTheHeap checks them.
 var (
-	perEvent     = core.Footprint{Disk: 32, Memory: 48}
-	perEnd       = core.Footprint{Disk: 90, Memory: 520}
 	perLock      = core.Footprint{Memory: 400}
 	perTableItem = core.Footprint{Disk: 60, Memory: 400}
 )
@@ -47,12 +41,11 @@ const decodedCopies = 4
 // Usage returns the footprint of the state, in constant time.
 func (s *State) Usage() Usage {
 	u := Usage{Mail: s.mail.PendingFootprint(), Tombstones: s.mail.TombstoneFootprint()}
-	u.Sightings.Count, u.Sightings.Footprint = s.owners.SightingFootprint()
+	u.LastSeen.Count, u.LastSeen.Footprint = s.owners.SightingFootprint()
 	u.Mailboxes.Count, u.Mailboxes.Footprint = s.mail.IdleFootprint()
-	u.Events = s.events.usage()
-	for i := range u.Ends {
-		u.Ends[i] = s.certificates.lists[i].usage()
-	}
+
+	var pinned core.Footprint
+	u.Events, u.Ends, pinned = s.history.Usage()
 
 	allCount, allBytes := s.tables.Size()
 	endedCount, endedBytes := s.tables.SizeOf(tables.History)
@@ -61,8 +54,7 @@ func (s *State) Usage() Usage {
 	u.Leases = s.leases.Footprint().Plus(
 		s.owners.PresentFootprint(),
 		perLock.Times(s.locks.Len()),
-		perEnd.Times(len(s.certificates.pinned)),
-		core.Text(s.certificates.pinnedBytes),
+		pinned,
 		TableFootprint(allCount-endedCount, allBytes-endedBytes),
 	)
 	return u
@@ -71,15 +63,6 @@ func (s *State) Usage() Usage {
 // TableFootprint returns the footprint of records of WriteIncidents whose values have that size in all.
 func TableFootprint(count, bytes int) core.Footprint {
 	return perTableItem.Times(count).Plus(core.Footprint{Disk: uint64(bytes), Memory: decodedCopies * uint64(bytes)})
-}
-
-func (g *eventLog) usage() HistoryList {
-	text := int(g.bytes - uint64(g.count)*eventRecord("").weight())
-	return HistoryList{Footprint: perEvent.Times(g.count).Plus(core.Text(text)), Count: g.count, Weight: g.bytes}
-}
-
-func (l *certificateList) usage() HistoryList {
-	return HistoryList{Footprint: perEnd.Times(l.count).Plus(core.Text(l.textBytes)), Count: l.count, Weight: l.weight()}
 }
 
 // MailFootprint returns the most that a command can add to the mail, or zero if it sends none. It needs no state.

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
@@ -161,8 +162,8 @@ func TestUsageReturnsToZero(t *testing.T) {
 
 func TestBudgetLimitsTrimInStepsAndSurviveALoad(t *testing.T) {
 	b := newBenchAt(t, &SetRules{Level: core.LatestRules})
-	b.visit(3*forgetFloor, 100)
-	limits := Retention{CertificateBytes: 50_000, Sightings: 10}
+	b.visit(3*history.ForgetFloor, 100)
+	limits := Retention{History: history.Limits{EndBytes: 50_000}, LastSeen: 10}
 	b.entry(&Serve{Term: 1, ClusterID: "c", Retention: limits})
 
 	entries := 1
@@ -170,8 +171,8 @@ func TestBudgetLimitsTrimInStepsAndSurviveALoad(t *testing.T) {
 		b.entry(&Check{})
 	}
 	u := b.r.Usage()
-	if ends := u.Ends[plainEnds].Weight; entries != 3 || u.Sightings.Count != 10 || ends > 50_000 || ends < 49_000 {
-		t.Errorf("after %d entries: got %d sightings and %d bytes of end records, want 3 entries, 10 and 50,000", entries, u.Sightings.Count, ends)
+	if ends := u.Ends[history.plainEnds].Weight; entries != 3 || u.LastSeen.Count != 10 || ends > 50_000 || ends < 49_000 {
+		t.Errorf("after %d entries: got %d sightings and %d bytes of end records, want 3 entries, 10 and 50,000", entries, u.LastSeen.Count, ends)
 	}
 
 	digest := b.r.Digest()
@@ -183,8 +184,8 @@ func TestBudgetLimitsTrimInStepsAndSurviveALoad(t *testing.T) {
 
 func TestBudgetLimitsNeedTheirLevel(t *testing.T) {
 	b := newBenchAt(t, &SetRules{Level: core.BudgetRules - 1})
-	b.wantCode(core.RulesTooOld, &Serve{Term: 1, ClusterID: "c", Retention: Retention{Sightings: 10}})
-	b.wantCode(core.RulesTooOld, &Serve{Term: 1, ClusterID: "c", Retention: Retention{CertificateBytes: 10}})
+	b.wantCode(core.RulesTooOld, &Serve{Term: 1, ClusterID: "c", Retention: Retention{LastSeen: 10}})
+	b.wantCode(core.RulesTooOld, &Serve{Term: 1, ClusterID: "c", Retention: Retention{History: history.Limits{EndBytes: 10}}})
 }
 
 func TestOnlyAConsiderablyLargerLeaseCountsAsGrowth(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/policy"
 )
@@ -212,7 +213,7 @@ func TestTheCatalogIsReadAgainWhenEventsAreLost(t *testing.T) {
 	n.want(registerWeb, 200)
 	n.grant("gone", "web", 80)
 	n.wantInstances("web", 2)
-	n.apply(&registry.Serve{Term: 1, Retention: registry.Retention{EventMax: 1}})
+	n.apply(&registry.Serve{Term: 1, Retention: registry.Retention{History: history.Limits{EventMax: 1}}})
 	n.apply(&registry.Evict{NS: wire.DefaultNS, ID: "gone"})
 	for i := range 2 * pageSize {
 		n.grant(fmt.Sprint(i), "web", 80)

@@ -94,7 +94,7 @@ func TestDeregistrationAfterACriticalCheckIsAFailure(t *testing.T) {
 		n.advance(2 * time.Minute)
 		n.View(func(r *registry.Replica, _ time.Duration) {
 			for id, failed := range map[string]bool{"broken": true, "stopped": false, "serviced": false} {
-				if end, ended := r.Certificate(wire.DefaultNS, id); !ended || end.Failed != failed {
+				if end, ended := r.History().EndRecord(wire.DefaultNS, id); !ended || end.Failed != failed {
 					n.t.Errorf("%s: end record %+v", id, end)
 				}
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -133,7 +134,7 @@ func (m *mirror) read(f func()) {
 // applyEvents applies one page of events, and tells whether there may be more.
 func (m *mirror) applyEvents() (more bool) {
 	var (
-		events   []registry.Event
+		events   []history.Event
 		kept     bool
 		revision uint64
 	)
@@ -143,7 +144,7 @@ func (m *mirror) applyEvents() (more bool) {
 			origin = r.IndexOrigin()
 		}
 		if r.Version().Reaches(m.version) && origin == m.origin { // else a snapshot or a backup has replaced the replica
-			events, kept = r.EventsAfter(m.revision, pageSize)
+			events, kept = r.History().EventsAfter(m.revision, pageSize)
 		}
 		m.version, m.origin, revision = r.Version(), origin, r.Revision()
 	})

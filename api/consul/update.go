@@ -143,7 +143,7 @@ func (u *update) readLease(id core.Identity) *lease.Lease {
 
 // readEnd returns the latest end record of an id, or the zero value.
 func (u *update) readEnd(id core.Identity) (end lease.EndRecord) {
-	u.cfg.Node.View(func(r *registry.Replica, _ time.Duration) { end, _ = r.Certificate(id.NS, id.ID) })
+	u.cfg.Node.View(func(r *registry.Replica, _ time.Duration) { end, _ = r.History().EndRecord(id.NS, id.ID) })
 	return end
 }
 

@@ -60,7 +60,7 @@ func (s *Server) expire(namespace, id string) error {
 func expiryOf(r *registry.Replica, namespace, id string) (*registry.Expire, error) {
 	lease, alive := r.Leases().Get(namespace, id)
 	if !alive {
-		if end, ok := r.Certificate(namespace, id); ok {
+		if end, ok := r.History().EndRecord(namespace, id); ok {
 			return nil, fmt.Errorf("the lease has already ended (%s)", end.Cause)
 		}
 		return nil, errUnknownID

@@ -16,6 +16,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/policy"
@@ -48,7 +49,7 @@ func heaviest() []registry.Command {
 		&registry.SetQuotas{Quotas: policy.Quotas{Leases: math.MaxUint32, MailBytes: math.MaxUint64}},
 		&registry.Expire{Term: math.MaxUint64, StallMS: math.MaxUint32, Expirations: burials},
 		&registry.Serve{Term: math.MaxUint64, ClusterID: ns, Retention: registry.Retention{
-			CertificateMS: math.MaxUint64, CertificateMax: math.MaxUint32, EventMS: math.MaxUint64, EventMax: math.MaxUint32, EventBytes: math.MaxUint64,
+			History: history.Limits{EndMS: math.MaxUint64, EndMax: math.MaxUint32, EventMS: math.MaxUint64, EventMax: math.MaxUint32, EventBytes: math.MaxUint64},
 			Mail: mail.Limits{
 				Messages: math.MaxUint32, Bytes: math.MaxUint64, TotalBytes: math.MaxUint64, MaxAttempts: math.MaxUint32, Tombstones: math.MaxUint32,
 				TombstoneMS: math.MaxUint64, Dead: math.MaxUint32, DeadMS: math.MaxUint64, Idle: math.MaxUint32,

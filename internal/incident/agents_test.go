@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -78,7 +79,7 @@ func TestCertificates(t *testing.T) {
 
 func TestFindingsOfAgentsOutlastTheEventLog(t *testing.T) {
 	for _, since := range []string{"", "says db1 disk agent:db1", "says db1 agent:db1"} {
-		p := &player{World: incidenttest.NewWorld(t, registry.Retention{EventMax: 20})}
+		p := &player{World: incidenttest.NewWorld(t, registry.Retention{History: history.Limits{EventMax: 20}})}
 		p.playAll("open:; agent db1; 1m; says db1 disk agent:db1; 1m; paged: machine db1")
 		for i := range 40 {
 			p.playAll(fmt.Sprintf("up web-%d; 1m; paged:", i))

@@ -73,7 +73,7 @@ func (c calendar) playStep(i int, step string) {
 	case "has":
 		j := c.load().Wire(false)
 		l, alive := c.Replica.Leases().Get(ns, "backup")
-		if end, _ := c.Replica.Certificate(ns, "backup"); !alive {
+		if end, _ := c.Replica.History().EndRecord(ns, "backup"); !alive {
 			l.Spec, _ = end.Spec()
 		}
 		got := strings.Join(slices.Concat([]string{j.Service}, j.Tags, []string{l.Spec.Service}, l.Spec.Tags), " ")

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/notify"
 	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 var lockAtHost = regexp.MustCompile(`@(\w+)`)
@@ -84,7 +85,7 @@ func TestManyKilledHostsShareAWarningAndCrowdOutNoLock(t *testing.T) {
 
 func TestAbandonedRequestsAreCountedFromEndRecords(t *testing.T) {
 	ids := perRequest(manyIDs("o%d@web", 60))
-	p := &player{World: incidenttest.NewWorld(t, registry.Retention{EventMax: 10})}
+	p := &player{World: incidenttest.NewWorld(t, registry.Retention{History: history.Limits{EventMax: 10}})}
 	p.playAll("contend " + ids + "; kill " + ids)
 	p.Pass(minute)
 	p.FailOver()

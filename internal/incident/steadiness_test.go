@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 // rounds repeats some steps. They get the number of the round as %[1]d, and the next number as %[2]d.
@@ -231,7 +232,7 @@ func TestTimelines(t *testing.T) {
 }
 
 func TestCrashLoopPagesAgainAfterLostEvents(t *testing.T) {
-	p := &player{World: incidenttest.NewWorld(t, registry.Retention{EventMax: 8})}
+	p := &player{World: incidenttest.NewWorld(t, registry.Retention{History: history.Limits{EventMax: 8}})}
 	p.playAll("server web-1; 5m;" + rounds(9, "critical web-1; 2s; pass web-1; 11s") + "paged: service web;" + rounds(30, "up n%[1]d; leave n%[1]d"))
 	p.FailOver()
 	p.playAll("1s; paged: service web recovered;" + rounds(9, "critical web-1; 2s; pass web-1; 11s") + "paged: service web; 1m; paged: service web recovered")

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -31,7 +32,7 @@ func newLeadingPlayer(t *testing.T) *leadingPlayer {
 	p := &leadingPlayer{player: player{World: incidenttest.NewWorld(t, registry.Retention{})}, replaced: map[string]uint64{}}
 	p.Applied = func(out *registry.Outcome) {
 		for _, e := range out.Events {
-			if e.Type == registry.EventReplaced {
+			if e.Type == history.EventReplaced {
 				p.replaced[e.ID] = e.EndRecord.Epoch
 			}
 		}

@@ -37,7 +37,7 @@ func readBasis(r *registry.Replica, who core.Identity) basis {
 	b := basis{stored: r.Tables().Get(record), expectation: r.Tables().Get(expectation), heartbeats: r.Tables().Get(heartbeats)}
 	b.origin, b.restored = r.Origin(), r.WasRestored()
 	if b.epoch = r.Leases().EpochOf(who.NS, who.ID); b.epoch == 0 {
-		end, _ := r.Certificate(who.NS, who.ID)
+		end, _ := r.History().EndRecord(who.NS, who.ID)
 		b.ended = end.Epoch
 	}
 	return b
@@ -82,7 +82,7 @@ func Load(view ledger.View, ns, id string) *Job {
 		if l, _ = r.Leases().Get(ns, id); l.Spec.Pinged {
 			j.leaseEnds = j.clusterMS + r.Expiry().Remaining(l.Slot, mono)
 		} else if l.Epoch == 0 {
-			end, _ = r.Certificate(ns, id)
+			end, _ = r.History().EndRecord(ns, id)
 			if l.Spec, _ = end.Spec(); l.Spec.Pinged && j.basis.stored == "" {
 				succeededAt = lastPlainSuccess(r, &end)
 			}

@@ -15,9 +15,9 @@ func lastPlainSuccess(r *registry.Replica, end *lease.EndRecord) int64 {
 		return end.RenewedAt
 	}
 
-	events := r.History(end.NS, end.ID, end.Revision, 2*maxFailuresBack) // a failure is a grant and an end
+	events := r.History().EventsOf(end.NS, end.ID, end.Revision, 2*maxFailuresBack) // a failure is a grant and an end
 	if len(events) < 2*maxFailuresBack {
-		events = append(events, r.EarlierEnds(end.NS, end.ID, end.Revision, maxFailuresBack)...)
+		events = append(events, r.History().EarlierEnds(end.NS, end.ID, end.Revision, maxFailuresBack)...)
 	}
 
 	for i := range events {

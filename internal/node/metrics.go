@@ -9,11 +9,13 @@ import (
 	sink "github.com/hashicorp/go-metrics/prometheus"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/internal/telemetry"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 // metrics are the metrics of package node itself.
@@ -157,7 +159,7 @@ func (n *Node) publishRestore(revision uint64) {
 func (m *metrics) countOutcome(o *registry.Outcome) {
 	m.holds.Add(float64(o.Holds))
 	for i := range o.Events {
-		if e := &o.Events[i]; e.Type == registry.EventExpired && e.EndRecord != nil {
+		if e := &o.Events[i]; e.Type == history.EventExpired && e.EndRecord != nil {
 			if e.EndRecord.WithParent && catalog.IsRecordNS(e.NS) { // no client sees it
 				continue
 			}

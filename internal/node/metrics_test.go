@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/dns"
 	"github.com/rollcall/rollcall/internal/service"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -89,9 +90,9 @@ func metricsTable(reg *prometheus.Registry) string {
 func TestLatenessLeavesOutChildrenThatEndWithTheirParent(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	m := newMetrics(reg)
-	m.countOutcome(&registry.Outcome{Events: []registry.Event{
-		{Type: registry.EventExpired, EndRecord: &lease.EndRecord{}},
-		{Type: registry.EventExpired, EndRecord: &lease.EndRecord{WithParent: true}},
+	m.countOutcome(&registry.Outcome{Events: []history.Event{
+		{Type: history.EventExpired, EndRecord: &lease.EndRecord{}},
+		{Type: history.EventExpired, EndRecord: &lease.EndRecord{WithParent: true}},
 	}})
 	families, err := reg.Gather()
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/record"
 	"github.com/rollcall/rollcall/registry/watch"
 )
@@ -103,16 +104,18 @@ func (n *Node) AwaitRevision(ctx context.Context, revision uint64) error {
 // Hub returns the hub, which publishes the events that this replica applies.
 func (n *Node) Hub() *watch.Hub { return n.hub }
 
-func (n *Node) eventsAfter(after uint64, limit int) (events []registry.Event, oldest uint64, kept bool) {
+func (n *Node) eventsAfter(after uint64, limit int) (events []history.Event, oldest uint64, kept bool) {
 	n.store.View(func(r *registry.Replica, _ time.Duration) {
-		events, kept = r.EventsAfter(after, limit)
-		oldest = r.OldestEvent()
+		events, kept = r.History().EventsAfter(after, limit)
+		oldest = r.History().OldestEvent()
 	})
 	return events, oldest, kept
 }
 
-func (n *Node) siftEvents(sv *registry.Sieve, after uint64, limit int) (events []registry.Event, upTo uint64, kept bool) {
-	n.store.View(func(r *registry.Replica, _ time.Duration) { events, upTo, kept = r.SiftEvents(sv, after, limit) })
+func (n *Node) siftEvents(sv *history.BlockFilter, after uint64, limit int) (events []history.Event, upTo uint64, kept bool) {
+	n.store.View(func(r *registry.Replica, _ time.Duration) {
+		events, upTo, kept = r.History().FilterEvents(sv, after, limit)
+	})
 	return events, upTo, kept
 }
 

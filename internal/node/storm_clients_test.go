@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/sse"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 // leaseClient is a client that holds one lease during a storm, and compares every answer
@@ -301,11 +302,11 @@ func (o *watchClient) setPosition(revision uint64) {
 // finish watches until the newest revision, and compares the events that it got with all
 // events of the cluster.
 func (o *watchClient) finish(c *cluster) {
-	var all []registry.Event
+	var all []history.Event
 	var end uint64
 	kept := false
 	c.awaitLeader().View(func(r *registry.Replica, _ time.Duration) {
-		all, kept = r.EventsAfter(0, 1<<20)
+		all, kept = r.History().EventsAfter(0, 1<<20)
 		end = r.Revision()
 	})
 	for range 1000 {

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -81,7 +82,7 @@ func NewServices(view View, incidents Incidents, limit int) *Services {
 // Observe takes the events of an applied entry, under the replica's write lock. Expiries and
 // failures count only if recent is true: a node that starts applies entries that it has
 // counted before.
-func (s *Services) Observe(events []registry.Event, recent bool) {
+func (s *Services) Observe(events []history.Event, recent bool) {
 	if len(events) == 0 || s.limit <= 0 {
 		return
 	}
@@ -93,7 +94,7 @@ func (s *Services) Observe(events []registry.Event, recent bool) {
 			if l == nil || !l.Spec.IsInstance() {
 				continue
 			}
-			t := registry.ServiceTrace{NS: l.NS, Service: l.Spec.Service, Pinged: l.Spec.Pinged, Seen: e.At, Expired: e.Type == registry.EventExpired}
+			t := registry.ServiceTrace{NS: l.NS, Service: l.Spec.Service, Pinged: l.Spec.Pinged, Seen: e.At, Expired: e.Type == history.EventExpired}
 			t.Failed = e.EndRecord != nil && (e.EndRecord.Failed || e.EndRecord.Cause == lease.CauseEvicted)
 			t.Job = !incident.Serves("", incident.Lease{Service: t.Service, Pinged: l.Spec.Pinged, Addressed: l.Spec.Address != "" || l.Spec.Port != 0})
 			switch one := s.note(t, !s.queued); {

@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/policy"
@@ -267,8 +268,8 @@ func BenchmarkServices(b *testing.B) {
 		lease := &lease.Lease{NS: "ns"}
 		for i := 0; b.Loop(); i++ {
 			lease.Spec.Service = names[i%count]
-			n.services.Observe([]registry.Event{{Type: registry.EventRegistered, Lease: lease}}, true)
-			n.services.Observe([]registry.Event{{Type: registry.EventExpired, Before: lease}}, true)
+			n.services.Observe([]history.Event{{Type: history.EventRegistered, Lease: lease}}, true)
+			n.services.Observe([]history.Event{{Type: history.EventExpired, Before: lease}}, true)
 		}
 	})
 	b.Run("scrape-under-lock", func(b *testing.B) {

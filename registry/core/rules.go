@@ -73,7 +73,7 @@ const (
 
 	KeptHostRules = 7 // a Patch that replaces the meta keeps the host, see keepHost
 
-	BudgetRules = 7 // Retention.CertificateBytes and Retention.Sightings
+	BudgetRules = 7 // Retention.EndBytes and Retention.Sightings
 
 	SkipRules = 7 // SkipRevisions
 )

@@ -10,6 +10,7 @@ type State struct {
 	Index     uint64 // Raft index of the last entry applied
 	Term      uint64 // its Raft term
 	Revision  uint64 // of the last change
+	First     uint64 // the revision at which the cluster began
 	ClusterMS uint64 // cluster time, in milliseconds
 	Wall      int64  // wall time of the last entry, in Unix milliseconds
 	Rules     uint32 // rules level

@@ -17,7 +17,7 @@ type changes struct {
 	bytes     int
 }
 
-// lostRecord names a record of a message that the persisted state has and must delete.
+// deletion names a record of a message that the persisted state has and must delete.
 type lostRecord struct {
 	kind record.Kind
 	key  BodyKey

@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -72,7 +73,7 @@ func (g *oracle) selectLive(match func(*leaseModel) bool) (epochs []uint64) {
 }
 
 // checkBatch checks each grant of a batch as if it had come alone.
-func (g *oracle) checkBatch(e *entry, c *registry.GrantBatch, res *registry.Result, events []registry.Event) {
+func (g *oracle) checkBatch(e *entry, c *registry.GrantBatch, res *registry.Result, events []history.Event) {
 	if res.Code == core.RulesTooOld && g.rules < core.PresenceRules {
 		return
 	}
@@ -83,7 +84,7 @@ func (g *oracle) checkBatch(e *entry, c *registry.GrantBatch, res *registry.Resu
 	for i, outcome := range res.Beats {
 		one, made := registry.Result{Code: outcome.Code, Lease: &lease.Lease{Epoch: outcome.Current}}, 0
 		if outcome.Code == core.OK && len(events) > 0 {
-			one.Created, made = events[0].Type == registry.EventRegistered, 1
+			one.Created, made = events[0].Type == history.EventRegistered, 1
 		}
 		g.checkGrant(e, &c.Grants[i], &one, events[:made])
 		events = events[made:]
@@ -92,7 +93,7 @@ func (g *oracle) checkBatch(e *entry, c *registry.GrantBatch, res *registry.Resu
 
 // checkLeaveIdle checks that a close ends a lease exactly if the lease asked for that or its ticket
 // has ended, and it was not renewed since.
-func (g *oracle) checkLeaveIdle(c *registry.LeaveIdle, events []registry.Event) {
+func (g *oracle) checkLeaveIdle(c *registry.LeaveIdle, events []history.Event) {
 	l := g.leaseOf(c.Leave.Epoch)
 	switch leaves := l.live && (l.spec.OnClose.Leaves || c.Always) && l.seq <= c.Seq; {
 	case leaves != (len(events) == 1):
@@ -106,7 +107,7 @@ func (g *oracle) checkLeaveIdle(c *registry.LeaveIdle, events []registry.Event) 
 }
 
 // checkMerge checks that a merge changed the keys that it names and no others.
-func (g *oracle) checkMerge(l *leaseModel, merge *lease.MetaMerge, events []registry.Event) {
+func (g *oracle) checkMerge(l *leaseModel, merge *lease.MetaMerge, events []history.Event) {
 	before, want := metaMap(l.spec.Meta), metaMap(slices.Concat(l.spec.Meta, merge.Set))
 	for _, key := range merge.Remove {
 		delete(want, key)
@@ -146,7 +147,7 @@ func metaMap(pairs []lease.Pair) map[string]string {
 }
 
 // checkHold checks that a hold took only leases without a parent that were not renewed since.
-func (g *oracle) checkHold(c *registry.Hold, events []registry.Event) {
+func (g *oracle) checkHold(c *registry.Hold, events []history.Event) {
 	for i := range events {
 		l := g.leaseOf(events[i].Epoch)
 		if g.parentOf(l) != nil || !slices.ContainsFunc(c.Expirations, func(b expiry.Expiration) bool { return b.Epoch == l.epoch && b.Seq == l.seq }) {
@@ -163,7 +164,7 @@ func (g *oracle) lags(l *leaseModel) bool {
 
 // checkCascade checks the events that follow the commands of an entry. They must be one step of the
 // cascade, no more and no less. So every orphan ends once, and no other child does.
-func (g *oracle) checkCascade(n *node, e *entry, events []registry.Event) {
+func (g *oracle) checkCascade(n *node, e *entry, events []history.Event) {
 	lagging := 0
 	if g.w.app.on {
 		lagging = len(g.selectLive(g.lags))
@@ -186,13 +187,13 @@ func (g *oracle) checkCascade(n *node, e *entry, events []registry.Event) {
 }
 
 // followChild checks one event of a cascade.
-func (g *oracle) followChild(ev *registry.Event) {
+func (g *oracle) followChild(ev *history.Event) {
 	l := g.leaseOf(ev.Epoch)
 	if l == nil || !l.live || !g.lags(l) {
 		g.w.fail("children: the cascade made an event for epoch %d, which has no parent to follow", ev.Epoch)
 		return
 	}
-	parent, want := g.parentOf(l), registry.EventReleased
+	parent, want := g.parentOf(l), history.EventReleased
 	switch {
 	case !parent.live:
 		cause := parent.cause
@@ -203,7 +204,7 @@ func (g *oracle) followChild(ev *registry.Event) {
 		g.w.report.Orphans++
 		g.endLease(ev, l, cause)
 	case parent.held:
-		want = registry.EventHeld
+		want = history.EventHeld
 		g.w.report.HeldChildren++
 	}
 	if ev.Type != want {
@@ -211,8 +212,8 @@ func (g *oracle) followChild(ev *registry.Event) {
 	}
 }
 
-var endEvents = map[lease.Cause]registry.EventType{
-	lease.CauseLeft: registry.EventLeft, lease.CauseExpired: registry.EventExpired, lease.CauseEvicted: registry.EventEvicted,
+var endEvents = map[lease.Cause]history.EventType{
+	lease.CauseLeft: history.EventLeft, lease.CauseExpired: history.EventExpired, lease.CauseEvicted: history.EventEvicted,
 }
 
 // mayBeHeld reports whether the protection covers a lease.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/mail"
 )
 
@@ -118,14 +119,14 @@ func indexOfCopy(inbox []messageCopy, d *delivery) int {
 }
 
 // followEvent ends the copies of a lease with it, and gives a new device what waits for its owner.
-func (o *deliveryOracle) followEvent(ev *registry.Event) {
+func (o *deliveryOracle) followEvent(ev *history.Event) {
 	g := &o.w.oracle
 	l := g.leaseOf(ev.Epoch)
 	inbox := &o.inboxes[l.client]
 	if c := ev.EndRecord; c != nil && (ev.Lease == nil || g.leaseOf(c.Epoch).spec.Owner != l.spec.Owner) {
 		*inbox = nil
 	}
-	if ev.Type != registry.EventRegistered && ev.Type != registry.EventReplaced {
+	if ev.Type != history.EventRegistered && ev.Type != history.EventReplaced {
 		return
 	}
 	for _, d := range o.waiting {

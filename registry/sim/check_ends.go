@@ -30,7 +30,7 @@ func (g *oracle) checkEnds(n *node) {
 		if l.live || l.forgotten || l.spec.IsChild() {
 			continue
 		}
-		if _, has := n.replica.EndRecordOf(l.epoch); has {
+		if _, has := n.replica.History().EndRecordOf(l.epoch); has {
 			if kept++; l.spec.Owner != "" || l.limit > 0 {
 				visits++
 			}

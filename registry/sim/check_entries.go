@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -56,7 +57,7 @@ func (g *oracle) followWallClock(e *entry) {
 }
 
 // countEvents returns how many of the events belong to the command with this result.
-func countEvents(events []registry.Event, res *registry.Result) (n int) {
+func countEvents(events []history.Event, res *registry.Result) (n int) {
 	for n < len(events) && events[n].Revision <= res.Revision {
 		n++
 	}
@@ -65,7 +66,7 @@ func countEvents(events []registry.Event, res *registry.Result) (n int) {
 
 // followEvents runs after the oracle has followed the command that made the events. It must know
 // every lease that began or ended in them.
-func (g *oracle) followEvents(events []registry.Event) {
+func (g *oracle) followEvents(events []history.Event) {
 	for i := 0; i < len(events) && g.w.failure == nil; i++ {
 		ev := &events[i]
 		l := g.leaseOf(ev.Epoch)
@@ -88,7 +89,7 @@ func (g *oracle) countEffects(r uint32, made int) {
 	}
 }
 
-func (g *oracle) followCommand(n *node, e *entry, c registry.Command, res *registry.Result, events []registry.Event) {
+func (g *oracle) followCommand(n *node, e *entry, c registry.Command, res *registry.Result, events []history.Event) {
 	for i := range events {
 		g.checkEvent(&events[i])
 	}
@@ -152,7 +153,7 @@ func (g *oracle) checkSkip(res *registry.Result) {
 }
 
 // checkEvent checks the revision and the time of an event.
-func (g *oracle) checkEvent(ev *registry.Event) {
+func (g *oracle) checkEvent(ev *history.Event) {
 	if g.revision++; g.w.app.delivers { // the oracle does not predict the revisions that copies take
 		g.revision = max(g.revision, ev.Revision)
 	}
@@ -198,7 +199,7 @@ func (g *oracle) checkBeat(e *entry, epoch, seq uint64, b *registry.BeatResult) 
 }
 
 // checkGrant checks that an id has one holder (promise 5), and the idempotency key.
-func (g *oracle) checkGrant(e *entry, c *registry.Grant, res *registry.Result, events []registry.Event) {
+func (g *oracle) checkGrant(e *entry, c *registry.Grant, res *registry.Result, events []history.Event) {
 	client := g.w.clientIndex(c.ID)
 	holder := g.holders[client]
 	g.checkTies(c, res.Code)
@@ -226,7 +227,7 @@ func (g *oracle) checkGrant(e *entry, c *registry.Grant, res *registry.Result, e
 }
 
 // followGrant adds the lease that a grant has made, and ends the one that it took over.
-func (g *oracle) followGrant(e *entry, c *registry.Grant, ev *registry.Event) {
+func (g *oracle) followGrant(e *entry, c *registry.Grant, ev *history.Event) {
 	if old := g.holderOf(c.ID); old != nil {
 		if parent := g.parentOf(old); parent != nil && !parent.live {
 			g.w.report.Adopted++
@@ -249,7 +250,7 @@ func (g *oracle) followGrant(e *entry, c *registry.Grant, ev *registry.Event) {
 	}
 }
 
-func (g *oracle) checkPatch(c *registry.Patch, res *registry.Result, events []registry.Event) {
+func (g *oracle) checkPatch(c *registry.Patch, res *registry.Result, events []history.Event) {
 	switch l := g.leaseOf(c.Epoch); {
 	case (res.Code == core.OK) != (l != nil && l.live):
 		g.w.fail("promise 5: a patch of epoch %d has code %d", c.Epoch, res.Code)
@@ -259,7 +260,7 @@ func (g *oracle) checkPatch(c *registry.Patch, res *registry.Result, events []re
 }
 
 // checkLeave checks that a request to end an epoch ended only that epoch.
-func (g *oracle) checkLeave(n *node, c *registry.Leave, res *registry.Result, events []registry.Event) {
+func (g *oracle) checkLeave(n *node, c *registry.Leave, res *registry.Result, events []history.Event) {
 	l := g.leaseOf(c.Epoch)
 	if len(events) == 0 {
 		if l != nil && l.live && l.client == g.w.clientIndex(c.ID) {
@@ -282,7 +283,7 @@ func (g *oracle) checkLeave(n *node, c *registry.Leave, res *registry.Result, ev
 }
 
 // checkEvict checks that an eviction ended the lease of the id.
-func (g *oracle) checkEvict(c *registry.Evict, events []registry.Event) {
+func (g *oracle) checkEvict(c *registry.Evict, events []history.Event) {
 	holder := g.holders[g.w.clientIndex(c.ID)]
 	if (holder != 0) != (len(events) == 1) {
 		g.w.fail("promise 5: the eviction of %s ended %d leases", c.ID, len(events))
@@ -292,7 +293,7 @@ func (g *oracle) checkEvict(c *registry.Evict, events []registry.Event) {
 }
 
 // endLease checks the certificate of an ended lease and ends the oracle's copy.
-func (g *oracle) endLease(ev *registry.Event, l *leaseModel, cause lease.Cause) {
+func (g *oracle) endLease(ev *history.Event, l *leaseModel, cause lease.Cause) {
 	l.live, l.cause, l.ended = false, cause, g.w.now
 	g.holders[l.client] = 0
 	if g.live--; l.limit > 0 {
@@ -310,7 +311,7 @@ func (g *oracle) endLease(ev *registry.Event, l *leaseModel, cause lease.Cause) 
 
 // checkCertificateKept checks that the replica can find the certificate of an epoch.
 func (g *oracle) checkCertificateKept(n *node, epoch uint64) {
-	if _, ok := n.replica.EndRecordOf(epoch); !ok && !g.mayForget(epoch) {
+	if _, ok := n.replica.History().EndRecordOf(epoch); !ok && !g.mayForget(epoch) {
 		g.w.fail("certificate: the replica has lost the certificate of epoch %d", epoch)
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -28,7 +29,7 @@ func (o *ownerOracle) isOnline(owner string) bool {
 }
 
 // followEvent checks what an event says about owners.
-func (o *ownerOracle) followEvent(ev *registry.Event) {
+func (o *ownerOracle) followEvent(ev *history.Event) {
 	g := &o.w.oracle
 	device := &o.devices[o.w.clientIndex(ev.ID)]
 	gone, came := *device, ""

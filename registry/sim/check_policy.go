@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/policy"
@@ -202,7 +203,7 @@ func (g *oracle) checkLeaseQuota(added int, code core.Code) {
 
 // checkTxn checks that a transaction took effect as a whole if its conditions were true, and
 // otherwise not at all.
-func (g *oracle) checkTxn(e *entry, c *registry.Txn, res *registry.Result, events []registry.Event) {
+func (g *oracle) checkTxn(e *entry, c *registry.Txn, res *registry.Result, events []history.Event) {
 	want := core.OK
 	switch {
 	case g.rules < core.TxnRules:
@@ -241,7 +242,7 @@ func (g *oracle) addsLease(c registry.Command) bool {
 }
 
 // followStep checks the event of one step of a transaction.
-func (g *oracle) followStep(e *entry, step registry.Command, ev *registry.Event) {
+func (g *oracle) followStep(e *entry, step registry.Command, ev *history.Event) {
 	ok := false
 	switch c := step.(type) {
 	case *registry.Grant:

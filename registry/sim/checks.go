@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 )
@@ -203,7 +204,7 @@ func (g *oracle) noteDeadlines(n *node, e *entry, out *registry.Outcome) {
 		}
 	})
 	for i := range out.Events {
-		if ev := &out.Events[i]; ev.Type == registry.EventRegistered || ev.Type == registry.EventReplaced || ev.Type == registry.EventReleased {
+		if ev := &out.Events[i]; ev.Type == history.EventRegistered || ev.Type == history.EventReplaced || ev.Type == history.EventReleased {
 			if l := g.leaseOf(ev.Lease.Epoch); l != nil {
 				l.applied[n.id] = now
 			}
@@ -328,7 +329,7 @@ func (n *node) ranSince(since moment) time.Duration {
 func (g *oracle) logf(format string, args ...any) { g.w.logf(format, args...) }
 
 // checkExpire checks the leases that a committed Expire ended.
-func (g *oracle) checkExpire(n *node, e *entry, x *registry.Expire, events []registry.Event) {
+func (g *oracle) checkExpire(n *node, e *entry, x *registry.Expire, events []history.Event) {
 	for i := range events {
 		c := events[i].EndRecord
 		if c == nil {
@@ -354,8 +355,8 @@ func (g *oracle) checkExpire(n *node, e *entry, x *registry.Expire, events []reg
 	}
 }
 
-func buriedBy(events []registry.Event, epoch uint64) bool {
-	return slices.ContainsFunc(events, func(ev registry.Event) bool { return ev.Epoch == epoch })
+func buriedBy(events []history.Event, epoch uint64) bool {
+	return slices.ContainsFunc(events, func(ev history.Event) bool { return ev.Epoch == epoch })
 }
 
 // checkBurial checks which node ended a lease, when, and what the certificate says.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -57,13 +58,13 @@ func (v *watcher) handleTimer() {
 
 // readEvents asks a node for up to limit events.
 func (v *watcher) readEvents(n *node, limit int) {
-	events, kept := n.replica.EventsAfter(v.cursor, limit)
+	events, kept := n.replica.History().EventsAfter(v.cursor, limit)
 	forgotten, oldest := v.w.oracle.events.forgottenUpTo(n)
 	switch {
 	case kept != (v.cursor >= forgotten):
 		v.w.fail("promise 7: %s asked %s for the events after %d, which it keeps: %v; forgotten are those up to %d", v.name, n.name, v.cursor, kept, forgotten)
-	case n.replica.OldestEvent() != oldest:
-		v.w.fail("promise 7: the oldest event of %s is %d, want %d", n.name, n.replica.OldestEvent(), oldest)
+	case n.replica.History().OldestEvent() != oldest:
+		v.w.fail("promise 7: the oldest event of %s is %d, want %d", n.name, n.replica.History().OldestEvent(), oldest)
 	case !kept:
 		v.startAgain(n)
 	default:
@@ -73,7 +74,7 @@ func (v *watcher) readEvents(n *node, limit int) {
 
 // checkEvents checks that a node returned as many events as it could, and then each
 // event.
-func (v *watcher) checkEvents(n *node, events []registry.Event, limit int) {
+func (v *watcher) checkEvents(n *node, events []history.Event, limit int) {
 	s := &v.w.oracle.events
 	there := max(0, s.countUpTo(n.replica.Revision())-s.countUpTo(v.cursor))
 	if len(events) != min(limit, there) {
@@ -87,7 +88,7 @@ func (v *watcher) checkEvents(n *node, events []registry.Event, limit int) {
 	}
 }
 
-func (v *watcher) checkEvent(n *node, ev *registry.Event) {
+func (v *watcher) checkEvent(n *node, ev *history.Event) {
 	v.w.report.Watched++
 	who, s := v.w.clientIndex(ev.ID), &v.w.oracle.events
 	next := &s.events[s.countUpTo(v.cursor)]
@@ -152,9 +153,9 @@ func (v *watcher) catchUp(n *node) {
 
 // eventHistory holds all events, and knows which of them a replica must have forgotten.
 type eventHistory struct {
-	events    []registry.Event // sorted by revision; some revisions belong to other changes
-	aged      []uint64         // cluster time of each event
-	holders   [][ids]uint64    // epochs that lived after each number of events, by index of the client
+	events    []history.Event // sorted by revision; some revisions belong to other changes
+	aged      []uint64        // cluster time of each event
+	holders   [][ids]uint64   // epochs that lived after each number of events, by index of the client
 	cluster   uint64
 	keep      registry.Retention
 	gone      int     // number of forgotten events
@@ -166,7 +167,7 @@ func (s *eventHistory) reset() {
 }
 
 // addEvent adds the next event.
-func (s *eventHistory) addEvent(w *World, ev *registry.Event) {
+func (s *eventHistory) addEvent(w *World, ev *history.Event) {
 	s.events, s.aged = append(s.events, *ev), append(s.aged, s.cluster)
 	after := s.holders[len(s.holders)-1]
 	after[w.clientIndex(ev.ID)] = epochOf(ev.Lease)
@@ -191,7 +192,7 @@ func (s *eventHistory) forgetOld(index uint64) {
 
 func (s *eventHistory) oldestMustGo() bool {
 	number, age := len(s.events)-s.gone, s.cluster-s.aged[s.gone]
-	return s.keep.EventMax > 0 && number > int(s.keep.EventMax) || s.keep.EventMS > 0 && age > s.keep.EventMS
+	return s.keep.History.EventMax > 0 && number > int(s.keep.History.EventMax) || s.keep.History.EventMS > 0 && age > s.keep.History.EventMS
 }
 
 // countUpTo returns the number of events up to a revision.
@@ -221,7 +222,7 @@ func (s *eventHistory) forgottenUpTo(n *node) (forgotten, oldest uint64) {
 }
 
 // sameEvent says whether a replica returns an event unchanged.
-func sameEvent(a, b *registry.Event) bool {
+func sameEvent(a, b *history.Event) bool {
 	return a.Revision == b.Revision && a.Type == b.Type && a.NS == b.NS && a.ID == b.ID && a.Service == b.Service &&
 		a.Epoch == b.Epoch && a.At == b.At && a.OwnerFirst == b.OwnerFirst && a.OwnerLast == b.OwnerLast && a.LastSeen == b.LastSeen &&
 		sameLease(a.Lease, b.Lease) && sameLease(a.Before, b.Before) &&
@@ -242,12 +243,12 @@ func sameLease(a, b *lease.Lease) bool {
 // how long. Often they keep all.
 func (w *World) drawRetention() (keep registry.Retention) {
 	if w.watchRandom.p(0.5) {
-		keep.EventMax = uint32(1 + w.watchRandom.n(60))
+		keep.History.EventMax = uint32(1 + w.watchRandom.n(60))
 	}
 	if w.watchRandom.p(0.5) {
-		keep.EventMS = uint64(2000 + w.watchRandom.n(60_000))
+		keep.History.EventMS = uint64(2000 + w.watchRandom.n(60_000))
 	}
-	keep.CertificateMax = w.options.EndRecords
+	keep.History.EndMax = w.options.EndRecords
 	if keep.Mail = mailLimits; w.app.delivers {
 		keep.Mail = deliveryLimits
 	}

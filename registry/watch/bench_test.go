@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -23,8 +24,8 @@ func newLively(t testing.TB, subscribers int) *busyHub {
 	t.Helper()
 	l := &busyHub{lease: newLease("web", "v2", "eu")}
 	hub, err := New(Config{
-		Encode: func(e *registry.Event) []byte { l.encoded++; return encode(e) },
-		Log: func(uint64, int) ([]registry.Event, uint64, bool) {
+		Encode: func(e *history.Event) []byte { l.encoded++; return encode(e) },
+		Log: func(uint64, int) ([]history.Event, uint64, bool) {
 			return nil, 1, true
 		},
 		Revision: func() uint64 { return l.revision },
@@ -48,7 +49,7 @@ func newLively(t testing.TB, subscribers int) *busyHub {
 // addEvent publishes and delivers one event of the next revision.
 func (l *busyHub) addEvent(id string) {
 	l.revision++
-	events := []registry.Event{{Revision: l.revision, NS: "default", ID: id, Before: l.lease, Lease: l.lease}}
+	events := []history.Event{{Revision: l.revision, NS: "default", ID: id, Before: l.lease, Lease: l.lease}}
 	l.Publish(&registry.Outcome{Events: events, Revision: l.revision})
 	l.run()
 }
@@ -167,7 +168,7 @@ func BenchmarkUnconcerned(b *testing.B) {
 
 // BenchmarkMatch matches one event with a filter.
 func BenchmarkMatch(b *testing.B) {
-	e := registry.Event{NS: "default", ID: "web-1", Lease: newLease("web", "v2", "eu")}
+	e := history.Event{NS: "default", ID: "web-1", Lease: newLease("web", "v2", "eu")}
 	for name, f := range map[string]Filter{
 		"filter=service": {NS: "default", Service: "web"},
 		"filter=tags":    {NS: "default", Service: "web", Prefix: "web-", Tags: []string{"v2", "eu"}},

@@ -3,12 +3,12 @@ package watch
 import (
 	"sync"
 
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 // Event is an event for one subscription. Its parts are shared and must not be changed.
 type Event struct {
-	*registry.Event
+	*history.Event
 	Raw    []byte // the encoded event, with leaves_filter if Leaves is true; see Everything and EncodeOwners
 	Leaves bool   // the lease is still live, but does not match the filter any more
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -91,26 +91,26 @@ func (f *Filter) withoutList() Filter {
 
 // Match tells whether an event matches the filter. leaves is true if the lease is still live,
 // but does not match after the event.
-func (f *Filter) Match(e *registry.Event) (matches, leaves bool) {
+func (f *Filter) Match(e *history.Event) (matches, leaves bool) {
 	kind, names := f.list()
 	v := f.judge(e, kind, func(name string) bool { return slices.Contains(names, name) })
 	return v.matches, v.leaves
 }
 
 // Sieve returns a sieve that every matching event passes. Everything has none.
-func (f *Filter) Sieve() *registry.Sieve {
-	in := registry.Interest{NS: f.NS, Service: f.Service, Prefix: f.Prefix, Tags: f.Tags, IDs: f.IDs, Owners: f.Owners}
+func (f *Filter) Sieve() *history.BlockFilter {
+	in := history.Interest{NS: f.NS, Service: f.Service, Prefix: f.Prefix, Tags: f.Tags, IDs: f.IDs, Owners: f.Owners}
 	if f.ID != "" {
 		in.IDs = []string{f.ID}
 	}
-	return registry.NewSieve(in)
+	return history.NewBlockFilter(in)
 }
 
 // verdict says what an event means for a filter. The fields are those of Event.
 type verdict struct{ matches, leaves, online, offline bool }
 
 // judge matches an event. It takes the filter's list from kind and listed, not from f.
-func (f *Filter) judge(e *registry.Event, kind conditionKind, listed func(name string) bool) (v verdict) {
+func (f *Filter) judge(e *history.Event, kind conditionKind, listed func(name string) bool) (v verdict) {
 	switch {
 	case f.all:
 		return verdict{matches: true}

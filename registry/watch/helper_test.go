@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -13,13 +14,13 @@ import (
 // forgotten.
 type source struct {
 	mu       sync.Mutex
-	events   []registry.Event // all that ever were
-	dropped  uint64           // the revision of the newest that is no longer kept
+	events   []history.Event // all that ever were
+	dropped  uint64          // the revision of the newest that is no longer kept
 	revision uint64
 	reads    int // of the log, for more than whether it reaches back
 }
 
-func (s *source) log(after uint64, limit int) (events []registry.Event, oldest uint64, kept bool) {
+func (s *source) log(after uint64, limit int) (events []history.Event, oldest uint64, kept bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if limit > 0 {
@@ -44,11 +45,11 @@ func (s *source) now() uint64 {
 
 // addEvent adds an event with the next revision, from the lease before it and the lease
 // after it.
-func (s *source) addEvent(id string, before, after *lease.Lease) registry.Event {
+func (s *source) addEvent(id string, before, after *lease.Lease) history.Event {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.revision++
-	e := registry.Event{Revision: s.revision, NS: "default", ID: id, Before: before, Lease: after}
+	e := history.Event{Revision: s.revision, NS: "default", ID: id, Before: before, Lease: after}
 	s.events = append(s.events, e)
 	return e
 }
@@ -64,7 +65,7 @@ func newLease(service string, tags ...string) *lease.Lease {
 	return &lease.Lease{NS: "default", Spec: lease.Spec{Service: service, Tags: tags}}
 }
 
-func encode(e *registry.Event) []byte { return fmt.Appendf(nil, `{"revision":%d}`, e.Revision) }
+func encode(e *history.Event) []byte { return fmt.Appendf(nil, `{"revision":%d}`, e.Revision) }
 
 func newTestHub(t testing.TB, s *source, c Config) *Hub {
 	t.Helper()
@@ -123,6 +124,6 @@ func revisions(t testing.TB, s *Subscription) (got []uint64) {
 	return got
 }
 
-func publish(h *Hub, events ...registry.Event) {
+func publish(h *Hub, events ...history.Event) {
 	h.Publish(&registry.Outcome{Events: events, Revision: events[len(events)-1].Revision})
 }

@@ -25,6 +25,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 // Config configures a Hub. Fields that are zero take their default.
@@ -33,14 +34,14 @@ type Config struct {
 	// for each event of the ring, and for each event that a subscription reads from the
 	// log. The hub is locked during the call only for events that nobody waited for when
 	// they came.
-	Encode func(*registry.Event) []byte
+	Encode func(*history.Event) []byte
 	// Log returns the first events after a revision, at most limit of them (0 or more), and
 	// the revision of the oldest kept event. kept is false if an event after that revision
 	// is no longer kept.
-	Log func(after uint64, limit int) (events []registry.Event, oldest uint64, kept bool)
-	// Sift is State.SiftEvents, which skips most events that a subscription does not match.
+	Log func(after uint64, limit int) (events []history.Event, oldest uint64, kept bool)
+	// Sift is State.FilterEvents, which skips most events that a subscription does not match.
 	// Without it, a subscription that is behind the ring reads every event from Log.
-	Sift func(sv *registry.Sieve, after uint64, limit int) (events []registry.Event, upTo uint64, kept bool)
+	Sift func(sv *history.BlockFilter, after uint64, limit int) (events []history.Event, upTo uint64, kept bool)
 	// Revision returns a revision that the registry has applied. Log must know
 	// all events up to it.
 	Revision func() uint64
@@ -234,7 +235,7 @@ func (h *Hub) newRingEvents(b *batch) []Event {
 }
 
 // findAwaited returns the indexes of the events whose encoding a subscription needs.
-func (h *Hub) findAwaited(events []registry.Event) (list []int) {
+func (h *Hub) findAwaited(events []history.Event) (list []int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for i := range events {

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 func TestOnlyThoseAreWokenWhomItMayConcern(t *testing.T) {
@@ -58,7 +59,7 @@ func TestOnlyThoseAreWokenWhomItMayConcern(t *testing.T) {
 // all while there are none.
 func TestEachEventIsEncodedOnce(t *testing.T) {
 	s, encoded := new(source), 0
-	c := Config{Log: s.log, Revision: s.now, Encode: func(e *registry.Event) []byte { encoded++; return encode(e) }}
+	c := Config{Log: s.log, Revision: s.now, Encode: func(e *history.Event) []byte { encoded++; return encode(e) }}
 	h, err := New(c)
 	if err != nil {
 		t.Fatal(err)
@@ -119,7 +120,7 @@ func TestDeliveredWhileTheLogIsRead(t *testing.T) {
 	s := new(source)
 	var h *Hub
 	meanwhile := func() {}
-	c := Config{Encode: encode, Revision: s.now, Log: func(after uint64, limit int) ([]registry.Event, uint64, bool) {
+	c := Config{Encode: encode, Revision: s.now, Log: func(after uint64, limit int) ([]history.Event, uint64, bool) {
 		events, oldest, kept := s.log(after, limit)
 		if limit > 0 {
 			meanwhile()
@@ -320,7 +321,7 @@ func TestConfigIsChecked(t *testing.T) {
 func begun(t *testing.T, encoded *int) (*source, *Hub) {
 	t.Helper()
 	s := new(source)
-	h, err := New(Config{Log: s.log, Revision: s.now, Ring: 16, Encode: func(e *registry.Event) []byte { *encoded++; return encode(e) }})
+	h, err := New(Config{Log: s.log, Revision: s.now, Ring: 16, Encode: func(e *history.Event) []byte { *encoded++; return encode(e) }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -46,7 +47,7 @@ func some(t *rapid.T, label string, least int, names ...string) []string {
 var modelIDs = []string{"i", "id1", "id10", "id2"}
 
 // makeChanges makes events and other changes, and returns them.
-func (w *world) makeChanges(t *rapid.T) (events []registry.Event) {
+func (w *world) makeChanges(t *rapid.T) (events []history.Event) {
 	for range rapid.IntRange(0, 12).Draw(t, "changes") {
 		if rapid.IntRange(0, 4).Draw(t, "mail") == 0 {
 			w.addMailChange()
@@ -99,7 +100,7 @@ func drawFilter(t *rapid.T) Filter {
 }
 
 // expect says what an event means for a reader, without the code under test.
-func (r *reader) expect(e *registry.Event) verdict {
+func (r *reader) expect(e *history.Event) verdict {
 	f := &r.filter
 	in := func(list []string, name string) bool { return len(list) == 0 || slices.Contains(list, name) }
 	if f.View == ViewOwners {

@@ -1,7 +1,7 @@
 package watch
 
 import (
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -12,11 +12,11 @@ func (f *Filter) hides(l *lease.Lease) bool {
 
 // visiblePart returns a matching event without the lease that the filter hides, or e itself if it has
 // none. A takeover or a new port can turn a personal lease into an instance, and back.
-func (f *Filter) visiblePart(e *registry.Event) *registry.Event {
+func (f *Filter) visiblePart(e *history.Event) *history.Event {
 	switch {
 	case f.hides(e.Before):
 		arrival := *e
-		arrival.Type = registry.EventRegistered
+		arrival.Type = history.EventRegistered
 		arrival.Before = nil
 		arrival.EndRecord = nil
 		arrival.OwnerLast = false

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/rollcall/rollcall/internal/lib/notify"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 // intake collects published events until Run takes them. Its lock is held for moments only,
@@ -21,7 +21,7 @@ type intake struct {
 
 // batch is what was published since the batch before.
 type batch struct {
-	events []registry.Event
+	events []history.Event
 	upTo   uint64 // revision of the registry after these events
 	broken bool   // events are missing before these
 }
@@ -32,7 +32,7 @@ func newIntake(most int) *intake {
 
 // addEvents adds events and the revision after them. If Run does not keep up, it drops the oldest
 // events, which subscriptions then read from the log.
-func (in *intake) addEvents(events []registry.Event, upTo uint64) {
+func (in *intake) addEvents(events []history.Event, upTo uint64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if len(events) == 0 && upTo == in.next.upTo {

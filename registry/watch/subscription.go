@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -24,10 +24,10 @@ type Subscription struct {
 
 	ready atomic.Bool // see Ready
 	wake  func()
-	woken chan struct{}   // which wake makes ready; nil after SubscribeFunc
-	kept  bool            // Begin has found that the log has all events after cursor; for the reader only
-	sieve *registry.Sieve // of the filter, while the subscription is behind the ring; likewise
-	began uint64          // the registry's revision at Begin, which the hub may not have delivered yet; likewise
+	woken chan struct{}        // which wake makes ready; nil after SubscribeFunc
+	kept  bool                 // Begin has found that the log has all events after cursor; for the reader only
+	sieve *history.BlockFilter // of the filter, while the subscription is behind the ring; likewise
+	began uint64               // the registry's revision at Begin, which the hub may not have delivered yet; likewise
 
 	hub    *Hub
 	slot   uint32        // in topics.subscriptions
@@ -230,7 +230,7 @@ func (s *Subscription) addMatch(b *reading, e *Event, v verdict) bool {
 const bareSize = 256
 
 // mostSize returns about the largest size that the encoding of an event can have.
-func mostSize(e *registry.Event) int {
+func mostSize(e *history.Event) int {
 	const escaped = len(`\u0000`)
 	size := 0
 	for _, l := range []*lease.Lease{e.Lease, e.Before} {
@@ -249,11 +249,11 @@ func mostSize(e *registry.Event) int {
 }
 
 // judge matches an event with the filter. The caller holds the lock.
-func (s *Subscription) judge(e *registry.Event) verdict { return s.filter.judge(e, s.listed, s.lists) }
+func (s *Subscription) judge(e *history.Event) verdict { return s.filter.judge(e, s.listed, s.lists) }
 
 // judgeQueued is judge for an event that the index has matched. Unless the event has two owners,
 // its name is known to be listed, which saves searching a list that is seldom in the CPU's cache.
-func (s *Subscription) judgeQueued(e *registry.Event) verdict {
+func (s *Subscription) judgeQueued(e *history.Event) verdict {
 	if e.Before != nil && e.Lease != nil && e.Before.Spec.Owner != e.Lease.Spec.Owner {
 		return s.judge(e)
 	}
@@ -309,7 +309,7 @@ func (s *Subscription) fromLog(b *reading, after uint64) (upTo uint64, err error
 }
 
 // readLog returns events after a revision, among which are all that match up to the revision known.
-func (s *Subscription) readLog(after uint64) (events []registry.Event, known uint64, kept bool) {
+func (s *Subscription) readLog(after uint64) (events []history.Event, known uint64, kept bool) {
 	cfg := &s.hub.cfg
 	if cfg.Sift != nil && !s.filter.all {
 		if s.sieve == nil {

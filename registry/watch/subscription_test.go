@@ -3,11 +3,11 @@ package watch
 import (
 	"testing"
 
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 func TestFilter(t *testing.T) {
-	type event = registry.Event
+	type event = history.Event
 	web, webV2, db := newLease("web"), newLease("web", "v2", "eu"), newLease("db")
 	begun := &event{NS: "default", ID: "web-1", Lease: webV2}
 	gone := &event{NS: "default", ID: "web-1", Before: webV2}

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -198,7 +198,7 @@ func (s *Subscription) lists(name string) bool {
 
 // visitMatching visits the topics with members that an event matches, except the root. It may
 // visit a topic twice.
-func (t *topics) visitMatching(e *registry.Event, visit func(*topic)) {
+func (t *topics) visitMatching(e *history.Event, visit func(*topic)) {
 	ns := t.root.children[condition{ofNamespace, e.NS}]
 	if ns == nil {
 		return

@@ -8,7 +8,7 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -151,7 +151,7 @@ func BenchmarkFollowers(b *testing.B) {
 			for b.Loop() {
 				name := person(rand.N(people))
 				l.revision++
-				publish(l.Hub, registry.Event{Revision: l.revision, NS: "default", Lease: owned(name), OwnerFirst: true})
+				publish(l.Hub, history.Event{Revision: l.revision, NS: "default", Lease: owned(name), OwnerFirst: true})
 				l.run()
 				for _, s := range followers[name] {
 					<-s.Wait()

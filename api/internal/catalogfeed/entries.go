@@ -9,7 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -88,7 +88,7 @@ type change struct {
 }
 
 // changeOf returns false for an event that leaves the catalog as it is.
-func changeOf(e *registry.Event) (c change, changes bool) {
+func changeOf(e *history.Event) (c change, changes bool) {
 	ns, isRecord := strings.CutPrefix(e.NS, catalog.RecordNS(""))
 	was := isShown(e.Before)
 	switch {
@@ -105,7 +105,7 @@ func changeOf(e *registry.Event) (c change, changes bool) {
 	default:
 		c.ID = e.ID
 	}
-	silent := e.Type == registry.EventExpired || e.Type == registry.EventHeld
+	silent := e.Type == history.EventExpired || e.Type == history.EventHeld
 	if silent && was && !strings.HasPrefix(c.Key, catalog.SessionPrefix) {
 		c.MissedTTLMS = int64(e.Before.TTL)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -97,10 +98,12 @@ func (f *Feed) skipOthers(ns string, after uint64) uint64 {
 	first := max(after, f.from)
 	for _, name := range []string{ns, catalog.RecordNS(ns)} {
 		for upTo := after; upTo < first; {
-			var events []registry.Event
+			var events []history.Event
 			var kept bool
-			sieve, before := registry.NewSieve(registry.Interest{NS: name}), upTo
-			f.node.View(func(r *registry.Replica, _ time.Duration) { events, upTo, kept = r.SiftEvents(sieve, before, 1) })
+			sieve, before := history.NewBlockFilter(history.Interest{NS: name}), upTo
+			f.node.View(func(r *registry.Replica, _ time.Duration) {
+				events, upTo, kept = r.History().FilterEvents(sieve, before, 1)
+			})
 			if !kept || upTo <= before { // the events are forgotten, or the replica was replaced
 				return after
 			}
@@ -117,9 +120,9 @@ func (f *Feed) skipOthers(ns string, after uint64) uint64 {
 func (f *Feed) readOlder(after uint64) (changes []change, upTo uint64, err error) {
 	var size tally
 	for upTo = after; upTo < f.from && !size.fillsPage(); {
-		var events []registry.Event
+		var events []history.Event
 		var kept bool
-		f.node.View(func(r *registry.Replica, _ time.Duration) { events, kept = r.EventsAfter(upTo, viewStep) })
+		f.node.View(func(r *registry.Replica, _ time.Duration) { events, kept = r.History().EventsAfter(upTo, viewStep) })
 		if !kept {
 			return nil, 0, &watch.CompactedError{After: after, Oldest: f.oldest}
 		}
@@ -148,16 +151,16 @@ func (t tally) overflows() bool { return t.entries > maxKeptEntries || t.bytes >
 func (f *Feed) advance() {
 	oldest, changed := f.oldest, map[string]bool{}
 	for more := true; more; {
-		var events []registry.Event
+		var events []history.Event
 		var kept bool
 		var revision uint64
 		f.node.View(func(r *registry.Replica, _ time.Duration) {
 			if r.Version().Reaches(f.version) { // else a snapshot or a backup has replaced the replica
-				events, kept = r.EventsAfter(f.upTo, viewStep)
+				events, kept = r.History().EventsAfter(f.upTo, viewStep)
 			}
 
 			f.version = r.Version()
-			f.oldest = r.OldestEvent()
+			f.oldest = r.History().OldestEvent()
 			f.origin = r.Origin()
 			f.indexOrigin = r.IndexOrigin()
 			revision = r.Revision()

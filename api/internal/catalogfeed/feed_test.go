@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/watch"
 )
@@ -31,7 +32,7 @@ type fakeNode struct {
 func newFakeNode(keptEvents uint32) *fakeNode {
 	n := &fakeNode{Store: replicatest.New()}
 	n.Applied = func(*registry.Outcome) { n.applied.Broadcast() }
-	n.apply(&registry.SetRules{Level: core.LatestRules, FirstRevision: 1000}, &registry.Serve{Term: 1, Retention: registry.Retention{EventMax: keptEvents}})
+	n.apply(&registry.SetRules{Level: core.LatestRules, FirstRevision: 1000}, &registry.Serve{Term: 1, Retention: registry.Retention{History: history.Limits{EventMax: keptEvents}}})
 	return n
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -113,8 +114,8 @@ func (cs *counts) open(r *Request) (Feed, uint64, error) {
 
 // mayHaveChanged tells whether a lease may have entered or left a filter after a revision.
 func mayHaveChanged(replica *registry.Replica, f *watch.Filter, after uint64) bool {
-	events, upTo, kept := replica.SiftEvents(f.Sieve(), after, maxCheckedEvents)
-	return !kept || upTo < replica.Revision() || slices.ContainsFunc(events, func(e registry.Event) bool {
+	events, upTo, kept := replica.History().FilterEvents(f.Sieve(), after, maxCheckedEvents)
+	return !kept || upTo < replica.Revision() || slices.ContainsFunc(events, func(e history.Event) bool {
 		matches, _ := f.Match(&e)
 		if !matches || e.Before == nil || e.EndRecord != nil {
 			return matches

@@ -10,12 +10,13 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 // newFleet returns a replica whose logs of events and end records are full: a third of the leases
 // died and were replaced, and as many events followed.
 func newFleet(b *testing.B, leases, services int) *world {
-	w := newWorld(b, registry.Retention{EventMax: uint32(leases / 3), CertificateMax: uint32(leases / 3)})
+	w := newWorld(b, registry.Retention{History: history.Limits{EventMax: uint32(leases / 3), EndMax: uint32(leases / 3)}})
 	each := func(verb string, from, to int) {
 		var batch []registry.Command
 		for i := from; i < to; i++ {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 const (
@@ -21,18 +22,18 @@ const (
 // useless then, but its summaries stay valid.
 func (r *replay) follow(view ledger.View) bool {
 	if r.batch == nil {
-		r.batch = make([]registry.KeptEvent, 0, eventsPerView)
+		r.batch = make([]history.KeptEvent, 0, eventsPerView)
 	}
 	for ; ; runtime.Gosched() { // renewals go first
-		var events, oldest []registry.KeptEvent
+		var events, oldest []history.KeptEvent
 		var clusterMS uint64
 		var wall int64
 		var kept bool
 		view(func(replica *registry.Replica, _ time.Duration) {
-			r.mark = replica.CensusMark()
+			r.mark = replica.History().Mark()
 			clusterMS, wall = replica.Now()
-			events, kept = replica.AppendKeptEvents(r.batch, r.revision)
-			oldest, _ = replica.AppendKeptEvents(make([]registry.KeptEvent, 0, 1), replica.OldestEvent()-1)
+			events, kept = replica.History().AppendKeptEvents(r.batch, r.revision)
+			oldest, _ = replica.History().AppendKeptEvents(make([]history.KeptEvent, 0, 1), replica.History().OldestEvent()-1)
 		})
 		r.wall = max(r.wall, wall) // no point may lie after it
 		if !kept || !r.mark.Continues(r.census.mark) || r.mustForget(clusterMS) || !r.applyEvents(events) {
@@ -54,10 +55,10 @@ func (r *replay) mustForget(clusterMS uint64) bool {
 }
 
 // applyEvents returns false if the wall clock has stepped back.
-func (r *replay) applyEvents(events []registry.KeptEvent) bool {
+func (r *replay) applyEvents(events []history.KeptEvent) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var ch registry.Change
+	var ch history.Change
 	for _, e := range events {
 		if !r.checkClock(e.Time()) {
 			return false

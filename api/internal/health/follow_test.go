@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 var randomServices = []string{"", "api", "cron", "room", "web"}
@@ -46,7 +47,7 @@ func TestFollowedSummaryEqualsACensusAndNeverChanges(t *testing.T) {
 	followed := 0
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		w := newWorld(t, []registry.Retention{{}, {}, {EventMax: 30}, {CertificateMax: 10}}[seed%4])
+		w := newWorld(t, []registry.Retention{{}, {}, {History: history.Limits{EventMax: 30}}, {History: history.Limits{EndMax: 10}}}[seed%4])
 		w.replicate()
 		last := w.summarize(nil)
 		for range 50 {
@@ -80,7 +81,7 @@ func TestLargeReplicaForgetsAfterABoundedDelay(t *testing.T) {
 		"time":   func(w *world) { w.play("1s") },
 		"events": func(w *world) { w.pushOut(records * 3 / 4) },
 	} {
-		w := newWorld(t, registry.Retention{EventMax: records, CertificateMax: 1})
+		w := newWorld(t, registry.Retention{History: history.Limits{EventMax: records, EndMax: 1}})
 		w.play("up old/a; leave a; 1m")
 		w.pushOut(records)
 		s := Summarize(w.View, noIncidents, nil)
@@ -102,7 +103,7 @@ func TestLargeReplicaForgetsAfterABoundedDelay(t *testing.T) {
 
 func TestSummaryCatchesUpWithManyEvents(t *testing.T) {
 	for _, keep := range []uint32{0, 100} {
-		w := newWorld(t, registry.Retention{EventMax: keep})
+		w := newWorld(t, registry.Retention{History: history.Limits{EventMax: keep}})
 		w.pushOut(recordsPerSecond)
 		last := Summarize(w.View, noIncidents, nil)
 		w.pushOut(eventsPerView + 1)

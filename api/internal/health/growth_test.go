@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -24,7 +25,7 @@ var dimensions = []struct{ name, script string }{
 
 // newGrown returns a replica with n items and a full event log.
 func newGrown(t testing.TB, script string, n int) *world {
-	w := newWorld(t, registry.Retention{EventMax: uint32(n)})
+	w := newWorld(t, registry.Retention{History: history.Limits{EventMax: uint32(n)}})
 	w.apply(&registry.LimitNamespaces{Max: 1_000_000})
 	w.play("up a b")
 	for i := range n {

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 const hour = 60 * minute
@@ -96,7 +97,7 @@ func TestStatusesWithinTheHour(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			const events = 400
 			for _, how := range []string{"replicated", "evaluated locally", "inferred from end records"} {
-				w := newWorld(t, registry.Retention{EventMax: events})
+				w := newWorld(t, registry.Retention{History: history.Limits{EventMax: events}})
 				if how == "replicated" {
 					w.replicate()
 				} else if strings.Contains(c.script, "dismiss") || strings.Contains(c.script, "expect") || how == "inferred from end records" && c.needsEvents {
@@ -170,7 +171,7 @@ func TestAvailabilityCountsObservedTime(t *testing.T) {
 }
 
 func TestDrainBeforeTheOldestEventIsNoOutageSinceTheGrant(t *testing.T) {
-	w := newWorld(t, registry.Retention{EventMax: 5})
+	w := newWorld(t, registry.Retention{History: history.Limits{EventMax: 5}})
 	w.play("up a; 5h; drain a")
 	w.pushOut(5)
 	w.play("1h")
@@ -180,7 +181,7 @@ func TestDrainBeforeTheOldestEventIsNoOutageSinceTheGrant(t *testing.T) {
 }
 
 func TestOutagesAreLimited(t *testing.T) {
-	w := newWorld(t, registry.Retention{EventMS: 100 * hour})
+	w := newWorld(t, registry.Retention{History: history.Limits{EventMS: 100 * hour}})
 	for range 150 {
 		w.play("up a; 31m; fail a; 1s")
 	}
@@ -227,7 +228,7 @@ func TestPagesAndFilters(t *testing.T) {
 }
 
 func TestOnlyDroppedRecordsNeedANewCensus(t *testing.T) {
-	w := newWorld(t, registry.Retention{EventMS: hour, CertificateMS: 2 * hour})
+	w := newWorld(t, registry.Retention{History: history.Limits{EventMS: hour, EndMS: 2 * hour}})
 	w.replicate()
 	w.play("up a b; 1m; fail b")
 	last := w.summarize(nil)
@@ -252,7 +253,7 @@ func TestOnlyDroppedRecordsNeedANewCensus(t *testing.T) {
 }
 
 func TestDeadJobOutlastsItsRecords(t *testing.T) {
-	w := newWorld(t, registry.Retention{EventMS: hour, CertificateMS: hour})
+	w := newWorld(t, registry.Retention{History: history.Limits{EventMS: hour, EndMS: hour}})
 	w.replicate()
 	w.play("ping cron/a; 1h; expire a")
 	died := wire.Time(w.Wall)

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -63,7 +64,7 @@ func (m *model) step(w *world, rng *rand.Rand, service string) {
 func TestAgainstANaiveReplay(t *testing.T) {
 	for seed := range uint64(150) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		w := newWorld(t, registry.Retention{EventMax: []uint32{0, 0, 5, 40}[seed%4]})
+		w := newWorld(t, registry.Retention{History: history.Limits{EventMax: []uint32{0, 0, 5, 40}[seed%4]}})
 		models := map[string]*model{"web": {}, "cron": {}}
 		for range 1 + rng.IntN(120) {
 			service := []string{"web", "web", "cron"}[rng.IntN(3)]
@@ -125,7 +126,7 @@ func (m *model) health(now int64, span int, w wire.Window) wire.ServiceHealth {
 
 // For the race detector: a summary reads records after it has released the lock.
 func TestSummariesRunBesideAWriter(t *testing.T) {
-	w := newWorld(t, registry.Retention{EventMax: 50, CertificateMax: 100})
+	w := newWorld(t, registry.Retention{History: history.Limits{EventMax: 50, EndMax: 100}})
 	var mu sync.RWMutex
 	var readers sync.WaitGroup
 	var done atomic.Bool
@@ -157,7 +158,7 @@ func TestSummariesRunBesideAWriter(t *testing.T) {
 func TestCountsAreExactWhileLeasesChange(t *testing.T) {
 	const leases = 7000
 	for _, events := range []uint32{5, 2000} {
-		w, rng := newWorld(t, registry.Retention{EventMax: events}), rand.New(rand.NewPCG(1, 0))
+		w, rng := newWorld(t, registry.Retention{History: history.Limits{EventMax: events}}), rand.New(rand.NewPCG(1, 0))
 		w.play("up" + ids("w#", leases))
 		var want wire.Service
 		views := 0

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -21,7 +21,7 @@ const clockSlackMS = 2000
 type replay struct {
 	ofThings  bool // see SummarizeThings
 	census    origin
-	mark      registry.CensusMark
+	mark      history.Mark
 	revision  uint64 // of the last event
 	records   int    // how many were read
 	wall      int64  // of the last entry
@@ -30,15 +30,15 @@ type replay struct {
 
 	mu      sync.Mutex // guards the maps of the rosters against requests
 	rosters map[string]*roster
-	changed []*roster            // those with drafts
-	last    *service             // the draft of the last lookup
-	batch   []registry.KeptEvent // an empty buffer
-	sifted  registry.Change      // see sift
+	changed []*roster           // those with drafts
+	last    *service            // the draft of the last lookup
+	batch   []history.KeptEvent // an empty buffer
+	sifted  history.Change      // see sift
 }
 
 // origin describes the census from which a replay began.
 type origin struct {
-	mark                registry.CensusMark
+	mark                history.Mark
 	revision, clusterMS uint64
 	records             int
 	clock               clock
@@ -57,7 +57,7 @@ type roster struct {
 }
 
 // newReplay takes the services through the records, oldest first.
-func newReplay(c *registry.Census, ofThings bool) *replay {
+func newReplay(c *history.Snapshot, ofThings bool) *replay {
 	r, clock := &replay{
 		ofThings: ofThings, mark: c.Mark, revision: c.Base, records: len(c.Leases) + len(c.Events),
 		wall: c.Wall, offset: c.Wall - int64(c.ClusterMS), rosters: make(map[string]*roster),
@@ -77,7 +77,7 @@ func newReplay(c *registry.Census, ofThings bool) *replay {
 			changed[l.Epoch] = true
 		}
 	}
-	var later []registry.Change
+	var later []history.Change
 	catchUp := func() {
 		for ; len(later) > 0; later = later[1:] {
 			r.apply(&later[0], r.keptSince, false)
@@ -88,7 +88,7 @@ func newReplay(c *registry.Census, ofThings bool) *replay {
 		if p.Revision > c.Base {
 			catchUp()
 		} else if at = min(at, r.keptSince); changed[p.Revision] {
-			later = append(later, registry.Change{NS: p.NS, ID: p.ID, Before: p.After, After: p.After})
+			later = append(later, history.Change{NS: p.NS, ID: p.ID, Before: p.After, After: p.After})
 			p.After.State, later[len(later)-1].Before.State = lease.Alive, lease.Alive
 		}
 		r.apply(&p.Change, at, true)
@@ -99,7 +99,7 @@ func newReplay(c *registry.Census, ofThings bool) *replay {
 }
 
 // setKeptSince takes a list that begins with the oldest kept event, if there is one.
-func (r *replay) setKeptSince(events []registry.KeptEvent) {
+func (r *replay) setKeptSince(events []history.KeptEvent) {
 	if r.keptSince = min(r.mark.BaseAt(), r.wall); len(events) > 0 {
 		clusterMS, wall := events[0].Time()
 		if events[0].Revision <= r.census.revision {
@@ -117,7 +117,7 @@ type clockStep struct {
 	offset   int64 // the least distance from cluster time to wall time, from that revision on
 }
 
-func newClock(c *registry.Census) clock {
+func newClock(c *history.Snapshot) clock {
 	steps, last := clock{{math.MaxUint64, c.Wall - int64(c.ClusterMS)}}, int64(0)
 	note := func(first bool, revision uint64, record func() (clusterMS uint64, wall int64)) {
 		clusterMS, wall := record()
@@ -154,7 +154,7 @@ func (c clock) correct(revision uint64, clusterMS, wall int64) int64 {
 
 // apply passes a change to its service, or for a takeover by another service to both. exact is
 // false if the time at which a lease changed its state is not known.
-func (r *replay) apply(ch *registry.Change, at int64, exact bool) {
+func (r *replay) apply(ch *history.Change, at int64, exact bool) {
 	if r.ofThings {
 		if ch = r.sift(ch); ch == nil {
 			return
@@ -219,18 +219,18 @@ func (r *replay) knows(ns, name string) bool {
 }
 
 // begin counts a new lease.
-func (s *service) begin(id string, t registry.Traits, at int64) {
+func (s *service) begin(id string, t history.Traits, at int64) {
 	if s.isGuest(id, t) {
 		count(&s.guests, t, 1)
 		return
 	}
 	s.advance(at)
-	s.move(id, registry.Traits{}, t)
+	s.move(id, history.Traits{}, t)
 	s.settle(true)
 }
 
 // restate counts a lease under new traits.
-func (s *service) restate(id string, from, to registry.Traits, at int64, exact bool) {
+func (s *service) restate(id string, from, to history.Traits, at int64, exact bool) {
 	if s.isGuest(id, to) {
 		count(&s.guests, from, -1)
 		count(&s.guests, to, 1)
@@ -242,13 +242,13 @@ func (s *service) restate(id string, from, to registry.Traits, at int64, exact b
 }
 
 // end counts the end of a lease.
-func (s *service) end(ch *registry.Change, at int64) {
+func (s *service) end(ch *history.Change, at int64) {
 	if s.isGuest(ch.ID, ch.Before.Traits) {
 		count(&s.guests, ch.Before.Traits, -1)
 		return
 	}
 	s.advance(at)
-	s.move(ch.ID, ch.Before.Traits, registry.Traits{})
+	s.move(ch.ID, ch.Before.Traits, history.Traits{})
 	s.needPast()
 	if s.retired = ch.Before.Pinged; ch.Died {
 		s.deaths, s.ns.deaths = append(s.deaths, s.now), append(s.ns.deaths, s.now)

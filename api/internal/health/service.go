@@ -5,7 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -79,11 +79,11 @@ type point struct {
 }
 
 // isGuest reports whether a lease comes and goes without being an instance.
-func (s *service) isGuest(id string, t registry.Traits) bool {
+func (s *service) isGuest(id string, t history.Traits) bool {
 	return t.Owned || s.name == "" && incident.IsContender(id, incident.Lease{Pinged: t.Pinged, Contends: t.Contends})
 }
 
-func count(c *wire.Counts, t registry.Traits, more int) {
+func count(c *wire.Counts, t history.Traits, more int) {
 	switch {
 	case t.State == lease.Alive:
 		c.Alive += more
@@ -96,7 +96,7 @@ func count(c *wire.Counts, t registry.Traits, more int) {
 	}
 }
 
-func isAiling(t registry.Traits) bool {
+func isAiling(t history.Traits) bool {
 	return t.State == lease.Held || t.State == lease.Draining && t.Critical
 }
 
@@ -145,7 +145,7 @@ func (s *service) advance(at int64) {
 }
 
 // move counts an instance under other traits. Either may be zero.
-func (s *service) move(id string, from, to registry.Traits) {
+func (s *service) move(id string, from, to history.Traits) {
 	count(&s.counts, from, -1)
 	count(&s.counts, to, 1)
 	s.pinged = s.pinged || to.Pinged

@@ -14,7 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 // Summary is the health of all services at one revision. It does not change.
@@ -22,7 +22,7 @@ type Summary struct {
 	records, services int // how many were read
 
 	replay     *replay // which moves on
-	mark       registry.CensusMark
+	mark       history.Mark
 	keptSince  int64
 	incidents  *ledger.Snapshot
 	overflows  map[string]wire.Time // by namespace: since when it has been full

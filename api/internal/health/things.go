@@ -9,7 +9,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 // SummarizeThings is Summarize for services as package inventory lists them. Their instances are the leases
@@ -26,17 +26,17 @@ type Others struct {
 
 // sift reduces a change to the instances of services, and returns nil if nothing is left. The result is valid until
 // the next call.
-func (r *replay) sift(ch *registry.Change) *registry.Change {
+func (r *replay) sift(ch *history.Change) *history.Change {
 	before, after := r.siftLease(ch, &ch.Before, -1), r.siftLease(ch, &ch.After, 1)
 	switch {
 	case before && after:
 		return ch
 	case before:
 		r.sifted = *ch
-		r.sifted.After = registry.Outline{}
+		r.sifted.After = history.Outline{}
 	case after:
 		r.sifted = *ch
-		r.sifted.Before = registry.Outline{}
+		r.sifted.Before = history.Outline{}
 	default:
 		return nil
 	}
@@ -44,7 +44,7 @@ func (r *replay) sift(ch *registry.Change) *registry.Change {
 }
 
 // siftLease reports whether a lease is an instance of a service. Otherwise it counts the lease in Others.
-func (r *replay) siftLease(ch *registry.Change, o *registry.Outline, more int) bool {
+func (r *replay) siftLease(ch *history.Change, o *history.Outline, more int) bool {
 	if o.State == 0 {
 		return false
 	}

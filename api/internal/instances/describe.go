@@ -14,10 +14,10 @@ import (
 // milliseconds. It returns false if the id has neither a lease nor a kept end record. It decodes
 // at most maxEvents events, so callers should describe only a few ids in one view.
 func Describe(r *registry.Replica, mono time.Duration, ns, id string, sinceMS int64) (wire.Instance, bool) {
-	in := wire.Instance{ID: id, Flapping: r.Flapping(ns, id, r.ClusterNow(mono))}
+	in := wire.Instance{ID: id, Flapping: r.History().Flapping(ns, id, r.ClusterNow(mono))}
 	past := timeline{since: sinceMS}
 	l, lives := r.Leases().Get(ns, id)
-	c, ended := r.Certificate(ns, id)
+	c, ended := r.History().EndRecord(ns, id)
 	switch {
 	case lives:
 		in.Service, in.State, in.Epoch, in.TTLMS = l.Spec.Service, liveState(&l), l.Epoch, int64(l.TTL)

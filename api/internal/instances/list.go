@@ -46,7 +46,7 @@ func List(s *scan.Scan, q *Query) wire.Instances {
 	top := scan.NewTop(q.Offset, q.Limit, compareEntries)
 	var most int
 	s.Repeat(func(r *registry.Replica, _ time.Duration) bool {
-		if at := r.LastDropped(); at > q.SinceMS {
+		if at := r.History().LastDropped(); at > q.SinceMS {
 			list.Window.KeptSince = wire.Time(at)
 		}
 		most = r.IDCount()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -54,7 +55,7 @@ func (t *timeline) read(s *registry.State, ns, id string) ([]wire.Period, wire.T
 func (t *timeline) readEvents(s *registry.State, ns, id string) (keptSince int64) {
 	var before uint64
 	for read := 0; ; {
-		events := s.History(ns, id, before, eventBatch)
+		events := s.History().EventsOf(ns, id, before, eventBatch)
 		for i := range events {
 			e := &events[i]
 			before, read = e.Revision, read+1
@@ -69,13 +70,13 @@ func (t *timeline) readEvents(s *registry.State, ns, id string) (keptSince int64
 			}
 		}
 		if len(events) < eventBatch {
-			return t.finishWithoutEvents(s.LastDropped(), s.EarlierEnds(ns, id, 0, maxPeriods))
+			return t.finishWithoutEvents(s.History().LastDropped(), s.History().EarlierEnds(ns, id, 0, maxPeriods))
 		}
 	}
 }
 
 // undo goes back to the time before an event, and reports whether a period began or ended with it.
-func (t *timeline) undo(e *registry.Event) bool {
+func (t *timeline) undo(e *history.Event) bool {
 	var cause string
 	if e.EndRecord != nil {
 		cause = endState(e.EndRecord)
@@ -92,7 +93,7 @@ func (t *timeline) undo(e *registry.Event) bool {
 
 // finishWithoutEvents adds what the lease and the earlier ends say about the time whose events were
 // dropped, the last one at droppedAt.
-func (t *timeline) finishWithoutEvents(droppedAt int64, ends []registry.Event) (keptSince int64) {
+func (t *timeline) finishWithoutEvents(droppedAt int64, ends []history.Event) (keptSince int64) {
 	keptSince = droppedAt
 	if l := t.lease; l != nil && l.Revision == l.Epoch { // unchanged since it was granted
 		keptSince = min(keptSince, l.GrantedAt)

@@ -58,7 +58,7 @@ func StateName(r *registry.Replica, ns, id string) string {
 	if l, lives := r.Leases().Get(ns, id); lives {
 		return liveState(&l)
 	}
-	if c, ended := r.Certificate(ns, id); ended {
+	if c, ended := r.History().EndRecord(ns, id); ended {
 		return endState(&c)
 	}
 	return ""

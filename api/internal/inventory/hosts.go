@@ -24,7 +24,7 @@ func (n *namespace) readHosts() *incident.AgentHosts {
 				var end lease.EndRecord
 				id := found[i].ID
 				if r.Leases().EpochOf(n.name, id) == 0 {
-					end, _ = r.Certificate(n.name, id)
+					end, _ = r.History().EndRecord(n.name, id)
 				}
 				if spec, _ := r.LatestSpec(n.name, id); catalog.MachineName(id) != "" {
 					hosts.Add(n.name, catalog.MachineName(id), spec.MetaValue(hostname.MetaKey), end.At)

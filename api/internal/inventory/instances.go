@@ -31,7 +31,7 @@ func ofID(r *registry.Replica, ns, id string) (t wire.Thing, kind string) {
 	l, lives := r.Leases().Get(ns, id)
 	if lives {
 		t.State, t.Since, t.Reason = liveState(r, &l)
-	} else if end, ended := r.Certificate(ns, id); ended {
+	} else if end, ended := r.History().EndRecord(ns, id); ended {
 		l.Spec, _ = r.LatestSpec(ns, id)
 		t.Since = wire.Time(end.At)
 		t.State, t.Reason = endState(&end, &l.Spec)
@@ -133,7 +133,7 @@ func (n *namespace) readMachines() (things []wire.Thing) {
 			for i := range found {
 				t, ok := findMachine(r, n.name, catalog.MachineName(found[i].ID))
 				if ok && t.State == thing.Dead {
-					end, _ := r.Certificate(n.name, t.ID)
+					end, _ := r.History().EndRecord(n.name, t.ID)
 					ok, t.Severity = n.Services.AwaitsIncident(n.name, end.Revision, end.At), wire.SeverityWarning
 				}
 				if ok && !seen[t.Name] {

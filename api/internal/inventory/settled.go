@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -96,11 +97,11 @@ func (n *namespace) sizeBefore(in *incident.Incident, f *incident.Failure) int {
 	service := in.Subject.Name
 	var spec lease.Spec
 	var known bool
-	var events []registry.Event
+	var events []history.Event
 
 	n.work.Add(1)
 	n.read(func(r *registry.Replica) {
-		events = r.History(n.name, f.ID, 0, eventsOfALife)
+		events = r.History().EventsOf(n.name, f.ID, 0, eventsOfALife)
 		spec, known = r.LatestSpec(n.name, f.ID)
 		if known {
 			return
@@ -124,7 +125,7 @@ func (n *namespace) sizeBefore(in *incident.Incident, f *incident.Failure) int {
 }
 
 // grantBefore returns the last time before another at which an id has registered, or 0. Its events come latest first.
-func grantBefore(events []registry.Event, at wire.Time) wire.Time {
+func grantBefore(events []history.Event, at wire.Time) wire.Time {
 	for _, e := range events {
 		if e.Before != nil && wire.Time(e.Before.GrantedAt) < at {
 			return wire.Time(e.Before.GrantedAt)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -22,7 +23,7 @@ const (
 // suspects has the keys of the records of one catalog that may have a bad check.
 type suspects struct {
 	keys     map[string]bool
-	mark     registry.CensusMark
+	mark     history.Mark
 	revision uint64 // keys has all changes up to it
 	records  int    // at the last scan
 }
@@ -44,7 +45,7 @@ func (n *namespace) suspectKeys() []string {
 // scanCatalog reads all records. The next follow catches up with those that change meanwhile.
 func (n *namespace) scanCatalog() *suspects {
 	s := &suspects{keys: map[string]bool{}}
-	n.read(func(r *registry.Replica) { s.mark, s.revision = r.CensusMark(), r.Revision() })
+	n.read(func(r *registry.Replica) { s.mark, s.revision = r.History().Mark(), r.Revision() })
 
 	n.visitLeases(registry.Query{NS: catalog.RecordNS(n.name)}, func(stored *lease.Lease) {
 		s.records++
@@ -56,14 +57,14 @@ func (n *namespace) scanCatalog() *suspects {
 // follow applies the new events of the catalog. It returns false if some are missing.
 func (n *namespace) follow(s *suspects) bool {
 	ns := catalog.RecordNS(n.name)
-	sieve := registry.NewSieve(registry.Interest{NS: ns})
+	sieve := history.NewBlockFilter(history.Interest{NS: ns})
 
 	for more := true; more; runtime.Gosched() { // renewals go first
-		var events []registry.Event
+		var events []history.Event
 		var kept bool
 		n.read(func(r *registry.Replica) {
-			if r.CensusMark().Continues(s.mark) { // else a snapshot or a backup has replaced the replica
-				events, s.revision, kept = r.SiftEvents(sieve, s.revision, stepSize)
+			if r.History().Mark().Continues(s.mark) { // else a snapshot or a backup has replaced the replica
+				events, s.revision, kept = r.History().FilterEvents(sieve, s.revision, stepSize)
 			}
 			more = s.revision < r.Revision()
 		})

@@ -158,7 +158,7 @@ func (s *Service) UpdateLease(ctx context.Context, who access.Caller, from netip
 		shown.WrittenMS = registry.WrittenAt(result.Lease)
 	}
 	s.Node.View(func(replica *registry.Replica, mono time.Duration) {
-		shown.Flapping = replica.Flapping(ns, id, replica.ClusterNow(mono))
+		shown.Flapping = replica.History().Flapping(ns, id, replica.ClusterNow(mono))
 	})
 	return shown, nil
 }

@@ -29,7 +29,7 @@ func (s *Service) PingLease(ctx context.Context, who access.Caller, from netip.A
 	if result.Lease == nil && result.EndRecord == nil { // the job is down, and this report neither clears that nor counts yet, so no lease has changed
 		result.EndRecord = &lease.EndRecord{NS: r.Ping.NS, ID: r.Ping.ID, Cause: lease.CauseLeft, Failed: true}
 		s.Node.View(func(replica *registry.Replica, _ time.Duration) {
-			if last, kept := replica.Certificate(r.Ping.NS, r.Ping.ID); kept {
+			if last, kept := replica.History().EndRecord(r.Ping.NS, r.Ping.ID); kept {
 				result.EndRecord = &last
 			}
 		})
@@ -39,7 +39,7 @@ func (s *Service) PingLease(ctx context.Context, who access.Caller, from netip.A
 	}
 	shown := render.Lease(result.Lease, result.RemainingMS, nil)
 	s.Node.View(func(replica *registry.Replica, mono time.Duration) {
-		shown.Flapping = replica.Flapping(r.Ping.NS, r.Ping.ID, replica.ClusterNow(mono))
+		shown.Flapping = replica.History().Flapping(r.Ping.NS, r.Ping.ID, replica.ClusterNow(mono))
 	})
 	return shown, result.Created, nil
 }

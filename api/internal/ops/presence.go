@@ -109,7 +109,7 @@ func (s *Service) recordOutcome(who access.Caller, c *registry.Grant, outcome re
 // replacedBy returns the epoch that a grant of a batch took over, or 0.
 func (s *Service) replacedBy(epoch uint64, c *registry.Grant) (replaced uint64) {
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
-		if ended, ok := r.Certificate(c.NS, c.ID); ok && ended.Revision == epoch {
+		if ended, ok := r.History().EndRecord(c.NS, c.ID); ok && ended.Revision == epoch {
 			replaced = ended.Epoch
 		}
 	})

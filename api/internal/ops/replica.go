@@ -77,7 +77,7 @@ func (s *Service) AwaitPosition(ctx context.Context, revision uint64) error {
 func (s *Service) checkPosition(revision uint64) (err error) {
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
 		if revision > r.Revision() || r.WasSkipped(revision) {
-			err = &watch.CompactedError{After: revision, Oldest: r.OldestEvent()}
+			err = &watch.CompactedError{After: revision, Oldest: r.History().OldestEvent()}
 		}
 	})
 	return err
@@ -85,7 +85,7 @@ func (s *Service) checkPosition(revision uint64) (err error) {
 
 // Revisions returns the replica's revision, and that of the oldest event kept.
 func (s *Service) Revisions() (has, oldest uint64) {
-	s.Node.View(func(r *registry.Replica, _ time.Duration) { has, oldest = r.Revision(), r.OldestEvent() })
+	s.Node.View(func(r *registry.Replica, _ time.Duration) { has, oldest = r.Revision(), r.History().OldestEvent() })
 	return has, oldest
 }
 
@@ -143,7 +143,7 @@ func (s *Service) HolderOf(epoch uint64) (id core.Identity, lives bool) {
 // longer kept.
 func (s *Service) EndRecordOf(epoch uint64) (certificate *lease.EndRecord) {
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
-		if c, ok := r.EndRecordOf(epoch); ok {
+		if c, ok := r.History().EndRecordOf(epoch); ok {
 			certificate = &c
 		}
 	})
@@ -160,7 +160,7 @@ func (s *Service) ViewPage(q registry.Query, revision uint64, f func(page *regis
 			var page registry.Page
 			var kept bool
 			if page, done, kept = replica.StepAt(at); !kept {
-				err = &watch.CompactedError{After: revision, Oldest: replica.OldestEvent()}
+				err = &watch.CompactedError{After: revision, Oldest: replica.History().OldestEvent()}
 			} else if done {
 				f(&page, replica, mono)
 			}
@@ -172,6 +172,6 @@ func (s *Service) ViewPage(q registry.Query, revision uint64, f func(page *regis
 // ShowLive returns a lease with the hints that this node has about it.
 func (s *Service) ShowLive(l *lease.Lease, replica *registry.Replica, mono time.Duration) wire.Lease {
 	shown := render.Lease(l, replica.Expiry().Remaining(l.Slot, mono), s.RTTs.Of(l.Epoch))
-	shown.Flapping = replica.Flapping(l.NS, l.ID, replica.ClusterNow(mono))
+	shown.Flapping = replica.History().Flapping(l.NS, l.ID, replica.ClusterNow(mono))
 	return shown
 }

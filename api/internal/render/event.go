@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -15,7 +15,7 @@ var eventBuffers = sync.Pool{New: func() any { return new([]byte) }}
 // EncodeEvent returns an event as JSON without a line break. A [watch.Hub] encodes the
 // events for all watches with it.
 // It writes the same bytes as encoding/json does for Event.
-func EncodeEvent(e *registry.Event) []byte {
+func EncodeEvent(e *history.Event) []byte {
 	buffer := eventBuffers.Get().(*[]byte)
 	defer eventBuffers.Put(buffer)
 	b := appendUint((*buffer)[:0], `{"revision":`, e.Revision)

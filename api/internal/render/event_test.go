@@ -8,7 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -31,8 +31,8 @@ func TestAppendedCertificatesAreJSON(t *testing.T) {
 
 func TestEncodedEndsAreJSON(t *testing.T) {
 	for _, owner := range []string{"", "ann"} {
-		e := &registry.Event{
-			Revision: 9, Type: registry.EventExpired, NS: "ns", ID: "a", Service: "web", Epoch: 4, At: 1_795_000_000_123,
+		e := &history.Event{
+			Revision: 9, Type: history.EventExpired, NS: "ns", ID: "a", Service: "web", Epoch: 4, At: 1_795_000_000_123,
 			Before: &lease.Lease{Spec: lease.Spec{Owner: owner}}, OwnerFirst: owner != "", OwnerLast: owner != "",
 			EndRecord: &lease.EndRecord{NS: "ns", ID: "a", Cause: lease.CauseExpired},
 		}
@@ -43,12 +43,12 @@ func TestEncodedEndsAreJSON(t *testing.T) {
 	}
 }
 
-func memberEvent() *registry.Event {
+func memberEvent() *history.Event {
 	spec := lease.Spec{
 		Service: "lobby", Owner: "ann", Parent: lease.Parent{ID: "d", Epoch: 8}, Meta: []lease.Pair{{Key: "name", Value: `"Ann" <`}},
 	}
-	return &registry.Event{
-		Revision: 9, Type: registry.EventRegistered, NS: "ns", ID: "d.1", Service: "lobby", Epoch: 9, At: 1_795_000_000_123,
+	return &history.Event{
+		Revision: 9, Type: history.EventRegistered, NS: "ns", ID: "d.1", Service: "lobby", Epoch: 9, At: 1_795_000_000_123,
 		Lease: &lease.Lease{NS: "ns", ID: "d.1", Epoch: 9, TTL: 30_000, GrantedAt: 1_795_000_000_000, RenewedAt: 1_795_000_000_100, Spec: spec},
 	}
 }
@@ -57,7 +57,7 @@ func TestEncodedChangesAreJSON(t *testing.T) {
 	takeover := memberEvent()
 	takeover.Before, takeover.EndRecord = &lease.Lease{Spec: lease.Spec{Owner: "bob"}}, &lease.EndRecord{Cause: lease.CauseReplaced}
 	takeover.Lease.Spec.Tags, takeover.Lease.Spec.Person.Profile = odd, `{"a":1}`
-	for _, e := range []*registry.Event{memberEvent(), takeover, {Lease: new(lease.Lease)}, {}} {
+	for _, e := range []*history.Event{memberEvent(), takeover, {Lease: new(lease.Lease)}, {}} {
 		got := EncodeEvent(e)
 		if want, err := codec.EncodeJSONValue(Event(e)); err != nil || !bytes.Equal(got, want) {
 			t.Errorf("got  %s\nwant %s (%v)", got, want, err)

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/watch"
@@ -190,7 +191,7 @@ func Grant(result *registry.Result) wire.Grant {
 }
 
 // Event returns an event for clients.
-func Event(e *registry.Event) wire.Event {
+func Event(e *history.Event) wire.Event {
 	shown := wire.Event{
 		Revision:    e.Revision,
 		Type:        e.Type.String(),

@@ -21,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 // Browser serves the lists that include what has ended: instances, events and search results.
@@ -88,13 +89,13 @@ func (b *Browser) GetEvents(ctx context.Context, r *exchange.Request) (exchange.
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	var found *registry.EventScan
+	var found *history.EventScan
 	var droppedAt int64
 	err = b.runScan(ctx, r, func(s *scan.Scan) {
-		found = &registry.EventScan{EventSelection: selected, Before: before, Limit: p.limit + 1}
+		found = &history.EventScan{EventSelection: selected, Before: before, Limit: p.limit + 1}
 		s.Repeat(func(replica *registry.Replica, _ time.Duration) bool {
-			droppedAt = replica.LastDropped()
-			return replica.ScanEvents(found)
+			droppedAt = replica.History().LastDropped()
+			return replica.History().ScanEvents(found)
 		})
 	})
 	if err != nil {
@@ -119,9 +120,9 @@ func (b *Browser) GetEvents(ctx context.Context, r *exchange.Request) (exchange.
 
 // parseEventSelection reads the filters of GET /v1/events. The key leaves out the times, so that a
 // cursor stays valid while a client moves its window.
-func parseEventSelection(r *exchange.Request) (registry.EventSelection, params.ListKey) {
+func parseEventSelection(r *exchange.Request) (history.EventSelection, params.ListKey) {
 	in := &r.Query
-	q := registry.EventSelection{
+	q := history.EventSelection{
 		NS: r.NS, ID: in.Text(params.ID, params.IsID), Service: in.OneService(),
 		Since: in.Time(params.Since, math.MinInt64), Until: in.Time(params.Until, math.MaxInt64),
 	}
@@ -130,7 +131,7 @@ func parseEventSelection(r *exchange.Request) (registry.EventSelection, params.L
 	}
 	names := slices.Compact(slices.Sorted(slices.Values(in.Words(params.Type))))
 	for _, name := range names {
-		switch t, known := registry.ParseEventType(name); {
+		switch t, known := history.ParseEventType(name); {
 		case known:
 			q.Types = append(q.Types, t)
 		case name == "died":

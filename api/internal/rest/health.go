@@ -160,7 +160,7 @@ func (s summary) completeRows(r *exchange.Request, rows []health.Row) []wire.Ser
 		r.View(func(replica *registry.Replica, _ time.Duration) {
 			for i := from; i < min(from+rowsPerView, len(rows)); i++ {
 				list[i] = rows[i].ServiceHealth
-				if c, kept := replica.EndRecordOf(rows[i].LastDeathEpoch); kept && c.NS == r.NS {
+				if c, kept := replica.History().EndRecordOf(rows[i].LastDeathEpoch); kept && c.NS == r.NS {
 					list[i].LastDeath = withoutDetails(render.Certificate(&c))
 				}
 			}

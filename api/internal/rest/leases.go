@@ -79,7 +79,7 @@ func (s *Leases) GetLease(_ context.Context, r *exchange.Request) (a exchange.Re
 	r.View(func(replica *registry.Replica, mono time.Duration) {
 		if l, ok := replica.Leases().Get(r.NS, r.ID); ok {
 			a.Body = s.ShowLive(&l, replica, mono)
-		} else if c, ok := replica.Certificate(r.NS, r.ID); ok {
+		} else if c, ok := replica.History().EndRecord(r.NS, r.ID); ok {
 			a.Body = render.Gone(&c)
 		}
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -49,8 +50,8 @@ func (s *Lists) revisionOf(r *exchange.Request, p *params.Past) (revision uint64
 	}
 	r.View(func(replica *registry.Replica, _ time.Duration) {
 		var kept bool
-		if revision, kept = replica.RevisionAt(int64(p.At)); !kept {
-			err = &watch.CompactedError{After: revision, Oldest: replica.OldestEvent()}
+		if revision, kept = replica.History().RevisionAt(int64(p.At)); !kept {
+			err = &watch.CompactedError{After: revision, Oldest: replica.History().OldestEvent()}
 		}
 	})
 	return revision, err
@@ -89,7 +90,7 @@ func (s *Lists) GetHistory(_ context.Context, r *exchange.Request) (exchange.Res
 	if !known && before == 0 {
 		return exchange.Response{}, problem.NoLease(r.NS, r.ID)
 	}
-	tag := pageTag(p, slices.Concat(events, ends), more, func(tag *params.ETag, e *registry.Event) { tag.Number(e.Revision) }) // events never change
+	tag := pageTag(p, slices.Concat(events, ends), more, func(tag *params.ETag, e *history.Event) { tag.Number(e.Revision) }) // events never change
 	if r.IsUnchanged(tag) {
 		return exchange.Response{Status: http.StatusNotModified}, nil
 	}
@@ -109,13 +110,13 @@ func (s *Lists) GetHistory(_ context.Context, r *exchange.Request) (exchange.Res
 
 // viewHistory returns the events of an id before a revision, the ends that follow the last page, whether
 // there are older events, and whether anything is known of the id.
-func (s *Lists) viewHistory(r *exchange.Request, before uint64, limit int) (events, ends []registry.Event, more, known bool) {
+func (s *Lists) viewHistory(r *exchange.Request, before uint64, limit int) (events, ends []history.Event, more, known bool) {
 	r.View(func(replica *registry.Replica, _ time.Duration) {
-		if events = replica.History(r.NS, r.ID, before, limit+1); len(events) <= limit {
-			ends = replica.EarlierEnds(r.NS, r.ID, before, min(limit, wire.DefaultLimit))
+		if events = replica.History().EventsOf(r.NS, r.ID, before, limit+1); len(events) <= limit {
+			ends = replica.History().EarlierEnds(r.NS, r.ID, before, min(limit, wire.DefaultLimit))
 		}
 		_, lives := replica.Leases().Get(r.NS, r.ID)
-		_, ended := replica.Certificate(r.NS, r.ID)
+		_, ended := replica.History().EndRecord(r.NS, r.ID)
 		known = lives || ended || len(events) > 0
 	})
 	return events[:min(limit, len(events))], ends, len(events) > limit, known

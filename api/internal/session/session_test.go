@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/watch"
 )
@@ -129,7 +130,7 @@ func TestSessionWatchEndsWhenCompacted(t *testing.T) {
 	kept := true
 	hub, err := watch.New(watch.Config{
 		Encode: render.EncodeEvent, Revision: func() uint64 { return 5 },
-		Log: func(uint64, int) ([]registry.Event, uint64, bool) { return nil, 4, kept },
+		Log: func(uint64, int) ([]history.Event, uint64, bool) { return nil, 4, kept },
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -81,7 +82,7 @@ func (s *Reader) lookUpIDs(replica *registry.Replica, mono time.Duration, f *wat
 	rest.IDs = nil
 	for _, id := range f.IDs {
 		l, lives := replica.Leases().Get(f.NS, id)
-		if matches, _ := rest.Match(&registry.Event{NS: f.NS, ID: id, Lease: &l}); lives && matches {
+		if matches, _ := rest.Match(&history.Event{NS: f.NS, ID: id, Lease: &l}); lives && matches {
 			leases = append(leases, s.ShowLive(&l, replica, mono))
 		}
 	}

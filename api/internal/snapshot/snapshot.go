@@ -347,7 +347,7 @@ func (s *Reader) addRowsAt(l *render.Rows, q registry.Query, revision uint64) (n
 	for done, kept := false, true; !done && kept; {
 		s.Node.View(func(replica *registry.Replica, mono time.Duration) {
 			if l.List, page, done, kept = replica.StepRowsAt(at, mono, l.List); !kept {
-				err = &watch.CompactedError{After: revision, Oldest: replica.OldestEvent()}
+				err = &watch.CompactedError{After: revision, Oldest: replica.History().OldestEvent()}
 			}
 		})
 	}

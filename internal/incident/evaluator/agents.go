@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -35,14 +36,14 @@ type agent struct {
 type agents struct {
 	byID map[leaseKey]agent
 	// firstEvents has, by epoch, the event that shows a lease as it was before the event log began.
-	firstEvents map[uint64]registry.KeptEvent
+	firstEvents map[uint64]history.KeptEvent
 	named       map[leaseKey]bool // the instances that have certificates
 	dueAt       int64             // when the engine needs the certificates again
 }
 
-func newAgents(c *registry.Census) agents {
-	a := agents{byID: map[leaseKey]agent{}, firstEvents: map[uint64]registry.KeptEvent{}}
-	var change registry.Change
+func newAgents(c *history.Snapshot) agents {
+	a := agents{byID: map[leaseKey]agent{}, firstEvents: map[uint64]history.KeptEvent{}}
+	var change history.Change
 	for _, e := range slices.Backward(c.Events) {
 		if e.Read(&change); change.Before.Service == catalog.AgentService && change.Before.Epoch <= c.Base {
 			a.firstEvents[change.Before.Epoch] = e

@@ -164,7 +164,7 @@ func (f *follower) readChecks(k leaseKey, at, now int64) {
 		}
 
 		l, _ = r.Leases().Get(k.ns, k.id)
-		ended, _ = r.Certificate(k.ns, k.id)
+		ended, _ = r.History().EndRecord(k.ns, k.id)
 		clock, wall := r.Now()
 		endedAt = ended.At - wall + int64(clock)
 		if max(stored.Revision, l.Revision) > f.revision { // the replica is ahead of the changes

@@ -20,7 +20,7 @@ func (l *Leader) cover(ctx context.Context, first bool) {
 		o.Origin = int64(r.Origin() / registry.FirstRevision(1))
 
 		if first {
-			o.Began = cmp.Or(max(r.CensusMark().BaseAt(), o.Origin), wall)
+			o.Began = cmp.Or(max(r.History().Mark().BaseAt(), o.Origin), wall)
 		}
 	})
 

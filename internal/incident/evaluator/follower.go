@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -44,12 +45,12 @@ type follower struct {
 	engine     *incident.Engine
 	silences   calendar.Calendar // empty until started
 	started    bool              // the engine has had its replay
-	mark       registry.CensusMark
+	mark       history.Mark
 	revision   uint64    // of the last event that the engine has got
 	stopsAfter uint64    // see ledger.Cursor
 	wall       wire.Time // at the engine's time
 	applied    *ledger.Snapshot
-	batch      []registry.KeptEvent
+	batch      []history.KeptEvent
 	agents     agents
 	startups   startups
 
@@ -114,7 +115,7 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 // catchUp feeds the new events, and moves the engine to the present.
 func (f *follower) catchUp() error {
 	if f.batch == nil {
-		f.batch = make([]registry.KeptEvent, 0, batchSize)
+		f.batch = make([]history.KeptEvent, 0, batchSize)
 	}
 	defer func() { clear(f.batch) }()
 
@@ -125,8 +126,8 @@ func (f *follower) catchUp() error {
 		var kept bool
 		var now, offset int64
 		f.view(func(r *registry.Replica, mono time.Duration) {
-			f.batch, kept = r.AppendKeptEvents(f.batch[:0], f.revision)
-			kept = kept && r.CensusMark().SameReplica(f.mark)
+			f.batch, kept = r.History().AppendKeptEvents(f.batch[:0], f.revision)
+			kept = kept && r.History().Mark().SameReplica(f.mark)
 			last, wall := r.Now()
 			now, offset = int64(r.ClusterNow(mono)), wall-int64(last)
 		})
@@ -214,7 +215,7 @@ func (f *follower) feed(p *Past) error {
 	return nil
 }
 
-func leaseOf(o *registry.Outline, tracked bool) incident.Lease {
+func leaseOf(o *history.Outline, tracked bool) incident.Lease {
 	l := incident.Lease{State: incident.Idle, Service: o.Service, Pinged: o.Pinged, Contends: o.Contends, Addressed: o.Addressed, Owned: o.Owned, GrantedAt: wire.Time(o.GrantedAt)}
 	switch {
 	case o.State == 0 || o.Owned && !tracked:
@@ -229,7 +230,7 @@ func leaseOf(o *registry.Outline, tracked bool) incident.Lease {
 	return l
 }
 
-func endOf(c *registry.Change) incident.End {
+func endOf(c *history.Change) incident.End {
 	switch {
 	case c.Cause == lease.CauseExpired:
 		return incident.Expired
@@ -328,7 +329,7 @@ func (f *follower) membersOf(ns string, about wire.Subject) (members []incident.
 			}
 		} else if l, alive := r.Leases().Get(ns, id); alive {
 			add(id, &l.Spec)
-		} else if ended, known := r.Certificate(ns, id); known {
+		} else if ended, known := r.History().EndRecord(ns, id); known {
 			spec, _ := ended.Spec()
 			add(id, &spec)
 		}
@@ -344,7 +345,7 @@ func (f *follower) nextRun(ns, id string, after wire.Time) (due, deadline wire.T
 func (f *follower) stateOf(ns, id string) (state incident.State) {
 	f.view(func(r *registry.Replica, _ time.Duration) {
 		l, _ := r.Leases().Get(ns, id)
-		state = leaseOf(&registry.Outline{Traits: registry.Traits{State: l.State, Critical: l.Spec.Check.Critical}}, true).State
+		state = leaseOf(&history.Outline{Traits: history.Traits{State: l.State, Critical: l.Spec.Check.Critical}}, true).State
 		if l.State == lease.Alive && readAgent(&l.Spec).failedChecks != "" {
 			state = incident.Critical
 		}

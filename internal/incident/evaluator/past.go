@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -17,18 +18,18 @@ import (
 const maxRestarts = 3
 
 // TakeCensus reads a replica in short steps.
-func TakeCensus(view ledger.View) *registry.Census {
-	var mark registry.CensusMark
-	view(func(r *registry.Replica, _ time.Duration) { mark = r.CensusMark() })
-	c := registry.NewCensus(mark)
+func TakeCensus(view ledger.View) *history.Snapshot {
+	var mark history.Mark
+	view(func(r *registry.Replica, _ time.Duration) { mark = r.History().Mark() })
+	c := history.NewSnapshot(mark)
 	for done, restarts := false, 0; !done; runtime.Gosched() { // renewals go first
 		view(func(r *registry.Replica, _ time.Duration) {
 			var restarted bool
-			if done, restarted = c.Step(r); restarted {
+			if done, restarted = c.Step(r.History()); restarted {
 				restarts++
 			}
 			for restarts >= maxRestarts && !done {
-				done, _ = c.Step(r)
+				done, _ = c.Step(r.History())
 			}
 		})
 	}
@@ -38,13 +39,13 @@ func TakeCensus(view ledger.View) *registry.Census {
 
 // Past is a change, with the record that it was read from, if any.
 type Past struct {
-	registry.Change
+	history.Change
 	ClusterMS int64
-	event     registry.KeptEvent
+	event     history.KeptEvent
 	ended     *lease.EndRecord
 }
 
-func (p *Past) readEvent(e registry.KeptEvent) *Past {
+func (p *Past) readEvent(e history.KeptEvent) *Past {
 	clusterMS, _ := e.Time()
 	e.Read(&p.Change)
 	p.ClusterMS, p.event, p.ended = int64(clusterMS), e, nil
@@ -53,7 +54,7 @@ func (p *Past) readEvent(e registry.KeptEvent) *Past {
 
 // PastOf yields all changes that a census knows of, by revision. It infers those before the oldest
 // event from leases and end records: an epoch is the revision of its grant. Each change is valid until the next.
-func PastOf(c *registry.Census) iter.Seq[*Past] {
+func PastOf(c *history.Snapshot) iter.Seq[*Past] {
 	return func(yield func(*Past) bool) {
 		var p Past
 		if !inferPast(c, yield) {
@@ -70,27 +71,27 @@ func PastOf(c *registry.Census) iter.Seq[*Past] {
 // grant is the beginning of a lease or of an end record.
 type grant struct {
 	epoch uint64
-	lease *registry.BaseLease
-	end   *registry.KeptEnd
+	lease *history.BaseLease
+	end   *history.KeptEnd
 }
 
 // read sets the id and After. A lease is taken to have begun as it was at the oldest event, and one that
 // has ended as healthy.
-func (g grant) read(c *registry.Census, ch *registry.Change) {
+func (g grant) read(c *history.Snapshot, ch *history.Change) {
 	if g.lease == nil {
-		var ended registry.Change
+		var ended history.Change
 		g.end.Read(&ended)
 		ch.NS, ch.ID, ch.After = ended.NS, ended.ID, ended.Before
 		ch.After.Critical = false
 		return
 	}
 	name := c.Services[g.lease.Service]
-	ch.NS, ch.ID, ch.After = name.NS, g.lease.ID, registry.Outline{Traits: g.lease.Traits, Service: name.Service, GrantedAt: g.lease.GrantedAt}
+	ch.NS, ch.ID, ch.After = name.NS, g.lease.ID, history.Outline{Traits: g.lease.Traits, Service: name.Service, GrantedAt: g.lease.GrantedAt}
 }
 
-func inferPast(c *registry.Census, yield func(*Past) bool) bool {
+func inferPast(c *history.Snapshot, yield func(*Past) bool) bool {
 	ends := slices.Concat(c.Ends[:]...)
-	slices.SortFunc(ends, func(a, b registry.KeptEnd) int { return cmp.Compare(a.Revision, b.Revision) })
+	slices.SortFunc(ends, func(a, b history.KeptEnd) int { return cmp.Compare(a.Revision, b.Revision) })
 	grants := make([]grant, 0, len(c.Leases)+len(ends))
 	for i := range c.Leases {
 		grants = append(grants, grant{epoch: c.Leases[i].Epoch, lease: &c.Leases[i]})
@@ -104,7 +105,7 @@ func inferPast(c *registry.Census, yield func(*Past) bool) bool {
 	// grantsBefore yields the grants before a record, none later than that record.
 	grantsBefore := func(revision, clusterMS uint64, wall int64) bool {
 		for ; len(grants) > 0 && grants[0].epoch < revision; grants = grants[1:] {
-			p = Past{Change: registry.Change{Revision: grants[0].epoch}}
+			p = Past{Change: history.Change{Revision: grants[0].epoch}}
 			grants[0].read(c, &p.Change)
 			p.At = min(p.After.GrantedAt, wall)
 			if p.ClusterMS = int64(clusterMS) - (wall - p.At); !yield(&p) {

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 // Source gives the readers of a node the incidents. It is safe for concurrent use.
@@ -41,8 +42,8 @@ func (s *Source) Snapshot() *ledger.Snapshot {
 		s.local = nil
 		return stored
 	}
-	var mark registry.CensusMark
-	s.view(func(r *registry.Replica, _ time.Duration) { mark = r.CensusMark() })
+	var mark history.Mark
+	s.view(func(r *registry.Replica, _ time.Duration) { mark = r.History().Mark() })
 	if s.local == nil || !mark.SameReplica(s.local.mark) {
 		s.local = &local{follower: follower{view: s.view, declared: s.records.Read}, records: map[uint64]*incident.Incident{}}
 		s.local.keep = s.local.keepStep

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/tables"
 )
 
@@ -36,7 +37,7 @@ type Snapshot struct {
 	// Records has the open incidents as they are stored: with hidden ones, and those that were only just dismissed.
 	Records []*incident.Incident
 
-	mark       registry.CensusMark
+	mark       history.Mark
 	rawCursor  string
 	roster     json.RawMessage // see SetRoster
 	coverage   entry[coverage]
@@ -188,9 +189,9 @@ func (d *Reader) Read() *Snapshot {
 }
 
 func (d *decodedTables) snapshot() *Snapshot {
-	var mark registry.CensusMark
+	var mark history.Mark
 	d.view(func(r *registry.Replica, _ time.Duration) {
-		mark = r.CensusMark()
+		mark = r.History().Mark()
 		d.cursor.read(r, tables.Cursor)
 		d.open.read(r, tables.OpenIncidents)
 		d.history.read(r, tables.History)

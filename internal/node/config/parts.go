@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/api/dns"
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/policy"
 )
@@ -32,11 +33,13 @@ func (c *Config) BootstrapIntent() membership.Intent {
 func (c *Config) Retention() registry.Retention {
 	m := &c.Mail
 	return registry.Retention{
-		CertificateMS:  uint64(c.CertificateAge.Milliseconds()),
-		CertificateMax: uint32(c.CertificateMax),
-		EventMS:        uint64(c.EventAge.Milliseconds()),
-		EventMax:       uint32(c.EventMax),
-		EventBytes:     uint64(c.EventBytes),
+		History: history.Limits{
+			EndMS:      uint64(c.CertificateAge.Milliseconds()),
+			EndMax:     uint32(c.CertificateMax),
+			EventMS:    uint64(c.EventAge.Milliseconds()),
+			EventMax:   uint32(c.EventMax),
+			EventBytes: uint64(c.EventBytes),
+		},
 		Mail: mail.Limits{
 			Messages:    uint32(m.Messages),
 			Bytes:       uint64(m.Bytes),

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 // The history is a few lists: events, three lists of end records, last-seen times and empty mailboxes.
@@ -21,7 +22,7 @@ const (
 )
 
 // typical is a record that stands in for those of an empty list.
-var typical = registry.HistoryList{Footprint: core.Footprint{Disk: 256, Memory: 512}, Count: 1, Weight: 512}
+var typical = history.List{Footprint: core.Footprint{Disk: 256, Memory: 512}, Count: 1, Weight: 512}
 
 // historyLimits are the fields of registry.Retention that a budget lowers.
 type historyLimits struct {
@@ -37,14 +38,14 @@ func fitHistory(budgets []voterBudget, s *state) historyLimits {
 		l := s.loadOn(b)
 		withoutWaste := scale(b.forHistory(l), float64(1+s.estimate(b.side).history)/float64(1+l.history))
 		share := listShare{bytes: max(minListBytes, fairShare(s, b.side, withoutWaste)), side: b.side}
-		ends := slices.MaxFunc(s.Ends[:], func(x, y registry.HistoryList) int {
+		ends := slices.MaxFunc(s.Ends[:], func(x, y history.List) int {
 			return cmp.Compare(b.side.of(x.Footprint), b.side.of(y.Footprint))
 		})
 
 		fit.eventBytes = min(fit.eventBytes, share.weight(s.Events))
 		fit.ends = min(fit.ends, share.count(ends))
 		fit.endBytes = min(fit.endBytes, share.weight(ends))
-		fit.sightings = min(fit.sightings, share.count(s.Sightings))
+		fit.sightings = min(fit.sightings, share.count(s.LastSeen))
 		fit.mailboxes = min(fit.mailboxes, share.count(s.Mailboxes))
 	}
 	return fit
@@ -72,32 +73,32 @@ type listShare struct {
 }
 
 // count returns how many records like those of a list fit the share.
-func (s listShare) count(list registry.HistoryList) uint64 {
+func (s listShare) count(list history.List) uint64 {
 	return uint64(s.times(list) * float64(list.Count+typical.Count))
 }
 
 // weight is like count, for the weight of these records.
-func (s listShare) weight(list registry.HistoryList) uint64 {
+func (s listShare) weight(list history.List) uint64 {
 	return uint64(s.times(list) * float64(list.Weight+typical.Weight))
 }
 
 // times returns how often a list fits the share.
-func (s listShare) times(list registry.HistoryList) float64 {
+func (s listShare) times(list history.List) float64 {
 	return float64(s.bytes) / float64(s.side.of(list.Plus(typical.Footprint)))
 }
 
 // retention returns the configured limits, lowered to h. present are those in force.
 func (h historyLimits) retention(configured, present registry.Retention, rules uint32) registry.Retention {
 	want, most := configured, configured.WithDefaults()
-	want.EventBytes = adjust(configured.EventBytes, most.EventBytes, present.EventBytes, h.eventBytes)
+	want.History.EventBytes = adjust(configured.History.EventBytes, most.History.EventBytes, present.History.EventBytes, h.eventBytes)
 	want.Mail.Idle = adjust(configured.Mail.Idle, most.Mail.Idle, present.Mail.Idle, h.mailboxes)
 
 	if rules < core.BudgetRules {
-		want.CertificateMax = adjust(configured.CertificateMax, most.CertificateMax, present.CertificateMax, h.ends)
+		want.History.EndMax = adjust(configured.History.EndMax, most.History.EndMax, present.History.EndMax, h.ends)
 		return want
 	}
-	want.CertificateBytes = adjust(0, ampleBytes, present.CertificateBytes, h.endBytes)
-	want.Sightings = adjust(0, registry.MaxSightings, present.Sightings, h.sightings)
+	want.History.EndBytes = adjust(0, ampleBytes, present.History.EndBytes, h.endBytes)
+	want.LastSeen = adjust(0, registry.MaxSightings, present.LastSeen, h.sightings)
 	return want
 }
 

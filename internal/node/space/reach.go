@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 )
 
 // Reach returns how far back each kind of history goes. Only the leader can tell, because its settings are
@@ -18,20 +19,20 @@ func (t *Tracker) Reach(configured registry.Retention, oldestIncident time.Durat
 	t.cfg.Store.View(func(r *registry.Replica, mono time.Duration) { reach = r.Reach(mono, configured, capacity) })
 
 	most := t.ForIncidents()
-	incidents := registry.Reach{
+	incidents := history.Reach{
 		AgeMS:    uint64(max(0, oldestIncident.Milliseconds())),
-		ByBudget: registry.Fills(s.Incidents.Disk, most.Disk) || registry.Fills(s.Incidents.Memory, most.Memory),
+		ByBudget: history.Fills(s.Incidents.Disk, most.Disk) || history.Fills(s.Incidents.Memory, most.Memory),
 	}
 
 	return []wire.Reach{
 		toWireReach(wire.HistoryEvents, reach.Events),
 		toWireReach(wire.HistoryEndRecords, reach.Ends),
-		toWireReach(wire.HistoryOfflineOwners, reach.Sightings),
+		toWireReach(wire.HistoryOfflineOwners, reach.LastSeen),
 		toWireReach(wire.HistoryTombstones, reach.Tombstones),
 		toWireReach(wire.HistoryEndedIncidents, incidents),
 	}
 }
 
-func toWireReach(kind string, r registry.Reach) wire.Reach {
+func toWireReach(kind string, r history.Reach) wire.Reach {
 	return wire.Reach{Kind: kind, AgeMS: int64(r.AgeMS), ByBudget: r.ByBudget}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/mail"
 )
 
@@ -22,14 +23,14 @@ func diskOf(capacity uint64) []voterBudget {
 	return node.budgets()
 }
 
-func listOf(bytes uint64) registry.HistoryList {
-	return registry.HistoryList{Footprint: core.Footprint{Disk: bytes}, Count: int(bytes / 1024), Weight: bytes}
+func listOf(bytes uint64) history.List {
+	return history.List{Footprint: core.Footprint{Disk: bytes}, Count: int(bytes / 1024), Weight: bytes}
 }
 
 func TestRoomyMachineKeepsTheConfiguredLimits(t *testing.T) {
-	s := &state{Usage: registry.Usage{Events: listOf(64 * mib), Sightings: listOf(10 * mib)}}
-	s.Sightings.Count *= 8
-	configured := registry.Retention{EventMax: 7}
+	s := &state{Usage: registry.Usage{Events: listOf(64 * mib), LastSeen: listOf(10 * mib)}}
+	s.LastSeen.Count *= 8
+	configured := registry.Retention{History: history.Limits{EventMax: 7}}
 
 	if got := fitHistory(diskOf(4096*mib), s).retention(configured, configured, core.LatestRules); got != configured {
 		t.Errorf("got %+v, want %+v", got, configured)
@@ -37,7 +38,7 @@ func TestRoomyMachineKeepsTheConfiguredLimits(t *testing.T) {
 }
 
 func TestLongListsGiveWayBeforeShortOnes(t *testing.T) {
-	s := &state{Usage: registry.Usage{Events: listOf(60 * mib), Sightings: listOf(2 * mib)}}
+	s := &state{Usage: registry.Usage{Events: listOf(60 * mib), LastSeen: listOf(2 * mib)}}
 	s.Ends[0] = listOf(90 * mib)
 
 	if got := fairShare(s, onDisk, 30*mib); got != 14*mib {

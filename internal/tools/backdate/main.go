@@ -21,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -104,7 +105,7 @@ func (w *writer) moveTo(wall int64) error {
 	if w.wall == 0 {
 		w.wall = wall
 		w.pending = []registry.Command{
-			&registry.Serve{Term: w.store.Term(), ClusterID: w.clusterID, Retention: registry.Retention{EventMS: keptMS}},
+			&registry.Serve{Term: w.store.Term(), ClusterID: w.clusterID, Retention: registry.Retention{History: history.Limits{EventMS: keptMS}}},
 			&registry.SetRules{Level: core.LatestRules, FirstRevision: registry.FirstRevision(wall)},
 		}
 	}

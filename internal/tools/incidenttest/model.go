@@ -26,7 +26,7 @@ type Overview func(*World) []wire.ServiceHealth
 func RunModel(t *testing.T, seed uint64, overview Overview) {
 	keep := registry.DefaultRetention()
 	if seed%3 == 2 {
-		keep.EventMax = 8
+		keep.History.EventMax = 8
 	}
 
 	synctest.Test(t, func(t *testing.T) {
@@ -37,7 +37,7 @@ func RunModel(t *testing.T, seed uint64, overview Overview) {
 			inboxes:   newInboxes(w),
 			checked:   map[uint64]bool{},
 			owedSince: map[uint64]int64{},
-			gaps:      keep.EventMax == 8,
+			gaps:      keep.History.EventMax == 8,
 		}
 		c.inbox = c.inboxes[0]
 		c.run()

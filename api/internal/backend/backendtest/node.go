@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
 	"github.com/rollcall/rollcall/registry/watch"
@@ -34,7 +35,7 @@ func New(leases int) *Node {
 	n.Events, _ = watch.New(watch.Config{ // fails only without these functions
 		Encode:   render.EncodeEvent,
 		Revision: n.Revision,
-		Log:      func(uint64, int) ([]registry.Event, uint64, bool) { return nil, 0, true },
+		Log:      func(uint64, int) ([]history.Event, uint64, bool) { return nil, 0, true },
 	})
 	for i := range leases {
 		n.Apply(Grant(i))

@@ -1,17 +1,18 @@
-package registry
+package history
 
 import "slices"
 
 // The work of one step of a Census, which takes about 0.1 ms.
 const (
-	censusEventStep = 8192
-	censusEndStep   = 2048
+	snapshotEventStep = 8192
+	snapshotEndStep   = 2048
+	snapshotLeaseStep = 2048
 )
 
-// Census is a consistent copy of all that a replica knows of the past and present of its leases.
+// Snapshot is a consistent copy of all that a replica knows of the past and present of its leases.
 // It is taken in steps, between which the replica may apply entries.
-type Census struct {
-	Mark CensusMark // at the first step
+type Snapshot struct {
+	Mark Mark // at the first step
 
 	// Events has the events after the revision Base, oldest first.
 	Events []KeptEvent
@@ -22,13 +23,13 @@ type Census struct {
 	Leases   []BaseLease
 	Services []ServiceName
 	// Ends has the end records up to Base, in several lists, each oldest first.
-	Ends [endLists][]KeptEnd
+	Ends [EndLists][]KeptEnd
 
 	ClusterMS uint64 // of the last entry
 	Wall      int64  // likewise
 
-	read     uint64                 // Events is complete up to this revision
-	nextEnd  [endLists]*certificate // nil when a list has been read
+	read     uint64         // Events is complete up to this revision
+	nextEnd  [EndLists]*End // nil when a list has been read
 	nextSlot int
 	settled  int      // the changes of so many Events came before the first lease was read
 	groups   []uint32 // by the number of a group: its index in Services + 1
@@ -47,84 +48,81 @@ type BaseLease struct {
 // ServiceName names a service.
 type ServiceName struct{ NS, Service string }
 
-// CensusMark is equal for two moments at which a Census has the same records. Renewals and mail do
+// Mark is equal for two moments at which a Census has the same records. Renewals and mail do
 // not change it.
-type CensusMark struct {
+type Mark struct {
 	replica        *byte
 	first, dropped uint64
 	leases, events int
-	ends           [endLists]int
+	ends           [EndLists]int
 	removedEnds    int
 	droppedAt      int64
 }
 
 // SameReplica reports whether the replica was not replaced between two marks, by a snapshot or a restore.
-func (m CensusMark) SameReplica(other CensusMark) bool { return m.replica == other.replica }
+func (m Mark) SameReplica(other Mark) bool { return m.replica == other.replica }
 
 // Continues reports whether every change of a lease since an earlier mark has had an event.
-func (m CensusMark) Continues(earlier CensusMark) bool {
+func (m Mark) Continues(earlier Mark) bool {
 	return m.SameReplica(earlier) && m.first == earlier.first
 }
 
 // DroppedSince reports whether an event or an end record was dropped since an earlier mark.
-func (m CensusMark) DroppedSince(earlier CensusMark) bool {
+func (m Mark) DroppedSince(earlier Mark) bool {
 	return m.dropped != earlier.dropped || m.removedEnds != earlier.removedEnds
 }
 
 // BaseAt returns the BaseAt of a Census with this mark.
-func (m CensusMark) BaseAt() int64 {
+func (m Mark) BaseAt() int64 {
 	if m.dropped > m.first {
 		return m.droppedAt
 	}
 	return 0
 }
 
-// CensusMark returns the mark that a Census would have now.
-func (r *Replica) CensusMark() CensusMark {
-	var ends [endLists]int
+// Mark returns the mark that a Census would have now.
+func (r *Reader) Mark() Mark {
+	var ends [EndLists]int
 	for i := range ends {
-		ends[i] = r.certificates.lists[i].count
+		ends[i] = r.ends.lists[i].count
 	}
-	return CensusMark{r.version.replica, r.first, r.events.dropped.revision, r.leases.Len(), r.events.count, ends, r.certificates.removed, r.events.dropped.wall}
+	return Mark{r.id, r.core.First, r.events.dropped.revision, r.leases.Len(), r.events.count, ends, r.ends.removed, r.events.dropped.wall}
 }
-
-// LastWall returns the wall time of the last entry, in Unix milliseconds.
-func (s *State) LastWall() int64 { return s.core.Wall }
 
 // Step copies some records, and reports whether all are copied; call Finish then. If the replica
 // was replaced or has dropped events that c has not read, c starts over, and restarted is true.
-func (c *Census) Step(r *Replica) (done, restarted bool) {
+func (c *Snapshot) Step(r *Reader) (done, restarted bool) {
 	g := &r.events
-	if c.Mark.replica != r.version.replica || g.dropped.revision > c.read {
+	if c.Mark.replica != r.id || g.dropped.revision > c.read {
 		restarted = c.Mark.replica != nil
 		c.begin(r)
 	}
 	from := g.indexAfter(c.read)
-	to := min(g.count, from+censusEventStep)
+	to := min(g.count, from+snapshotEventStep)
 	for i := from; i < to; i++ {
 		e := g.at(i)
 		c.Events, c.read = append(c.Events, KeptEvent{e.record, e.revision}), e.revision
 	}
-	if to < g.count || c.copyEnds() || c.copyLeases(r.State) {
+	if to < g.count || c.copyEnds() || c.copyLeases(r) {
 		return false, restarted
 	}
 	c.ClusterMS, c.Wall = r.core.ClusterMS, r.core.Wall
 	return true, restarted
 }
 
-func (c *Census) begin(r *Replica) {
+func (c *Snapshot) begin(r *Reader) {
 	base, ends := r.events.dropped.revision, c.Ends
-	*c = Census{Mark: r.CensusMark(), Base: base, read: base, Events: c.Events[:0], Leases: c.Leases[:0]}
+	*c = Snapshot{Mark: r.Mark(), Base: base, read: base, Events: c.Events[:0], Leases: c.Leases[:0]}
 	c.BaseAt = c.Mark.BaseAt()
 	for i := range c.nextEnd {
-		c.Ends[i], c.nextEnd[i] = ends[i][:0], r.certificates.lists[i].oldest
+		c.Ends[i], c.nextEnd[i] = ends[i][:0], r.ends.lists[i].oldest
 	}
 }
 
-// NewCensus returns a Census with the memory for a replica of that mark, so that no step has to
+// NewSnapshot returns a Census with the memory for a replica of that mark, so that no step has to
 // allocate much.
-func NewCensus(m CensusMark) *Census {
-	c := &Census{Events: make([]KeptEvent, 0, m.events+m.events/16)}
+func NewSnapshot(m Mark) *Snapshot {
+	c := &Snapshot{Events: make([]KeptEvent, 0, m.events+m.events/16)}
 	if m.dropped > m.first {
 		c.Leases = make([]BaseLease, 0, m.leases+m.leases/16)
 		for i, n := range m.ends {
@@ -135,10 +133,10 @@ func NewCensus(m CensusMark) *Census {
 }
 
 // copyEnds reports whether more end records follow. A forgotten record still leads to the next one.
-func (c *Census) copyEnds() (more bool) {
+func (c *Snapshot) copyEnds() (more bool) {
 	for i, e := range c.nextEnd {
 		for n := 0; e != nil && e.Revision <= c.Base; n, e = n+1, e.next {
-			if n == censusEndStep {
+			if n == snapshotEndStep {
 				c.nextEnd[i] = e
 				return true
 			}
@@ -152,12 +150,12 @@ func (c *Census) copyEnds() (more bool) {
 }
 
 // copyLeases copies leases that have not changed since Base, and reports whether more follow.
-func (c *Census) copyLeases(s *State) (more bool) {
+func (c *Snapshot) copyLeases(s *Reader) (more bool) {
 	if c.nextSlot == 0 {
 		c.settled = len(c.Events)
 	}
 	end := s.leases.Slots()
-	for to := min(c.nextSlot+leaseScanStep, end); c.nextSlot < to; c.nextSlot++ {
+	for to := min(c.nextSlot+snapshotLeaseStep, end); c.nextSlot < to; c.nextSlot++ {
 		if l := s.leases.At(uint32(c.nextSlot)); l.Epoch != 0 && l.Revision <= c.Base {
 			traits := packedTraits(l.Packed.Details(), l.State, l.Port, l.HasRelations())
 			c.Leases = append(c.Leases, BaseLease{l.ID(), l.Epoch, l.Granted, c.serviceOf(s, l.Group), traits, l.Revision != l.Epoch})
@@ -168,7 +166,7 @@ func (c *Census) copyLeases(s *State) (more bool) {
 
 // serviceOf returns the index of a group in Services. The group of a lease that has lived since
 // Base cannot have been reused.
-func (c *Census) serviceOf(s *State, number uint32) uint32 {
+func (c *Snapshot) serviceOf(s *Reader, number uint32) uint32 {
 	if int(number) >= len(c.groups) {
 		c.groups = append(c.groups, make([]uint32, len(s.leases.Groups())-len(c.groups))...)
 	}
@@ -181,7 +179,7 @@ func (c *Census) serviceOf(s *State, number uint32) uint32 {
 }
 
 // Finish adds the leases that changed after Base, from their first events. It needs no lock.
-func (c *Census) Finish() {
+func (c *Snapshot) Finish() {
 	var ch Change
 	copied := len(c.Leases)
 	late := make(map[uint64]bool) // epochs that a step may have copied before they changed

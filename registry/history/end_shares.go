@@ -1,4 +1,4 @@
-package registry
+package history
 
 import (
 	binheap "container/heap"
@@ -44,7 +44,7 @@ type endQueue struct {
 	rank
 	share        *endShare
 	name         string
-	oldest, last *certificate
+	oldest, last *End
 	size         uint64 // the sum of endWeight and the details of its records
 	deaths       int    // 0 for visits
 }
@@ -54,7 +54,7 @@ const visits = ":"
 
 // queueName returns the service of an end record, or visits for a device, a membership, a lease
 // whose id can be that of a contender, and a clean end without a service.
-func (c *certificate) queueName(ties *lease.Relations) string {
+func (c *End) queueName(ties *lease.Relations) string {
 	switch {
 	case ties.Owner != "", ties.IsChild() && !c.Details.IsInstance():
 		return visits
@@ -66,12 +66,12 @@ func (c *certificate) queueName(ties *lease.Relations) string {
 
 // victim returns the oldest record of the heaviest queue of the heaviest namespace. The list must
 // not be empty.
-func (e *endShares) victim() *certificate {
+func (e *endShares) victim() *End {
 	return e.heaviest[0].(*endShare).heaviest[0].(*endQueue).oldest
 }
 
 // add appends the newest record of the list to the queue of that name.
-func (e *endShares) add(c *certificate, name string) {
+func (e *endShares) add(c *End, name string) {
 	share := e.namespaces[c.NS]
 	if share == nil {
 		share = &endShare{ns: c.NS, queues: make(map[string]*endQueue)}
@@ -90,7 +90,7 @@ func (e *endShares) add(c *certificate, name string) {
 	e.reweigh(q, c, 1)
 }
 
-func (e *endShares) remove(c *certificate) {
+func (e *endShares) remove(c *End) {
 	q := c.queue
 	if c.older == nil {
 		q.oldest = c.newer
@@ -107,7 +107,7 @@ func (e *endShares) remove(c *certificate) {
 }
 
 // reweigh counts a record that a queue has gained (1) or lost (-1), and restores the order.
-func (e *endShares) reweigh(q *endQueue, c *certificate, more int) {
+func (e *endShares) reweigh(q *endQueue, c *End, more int) {
 	share := q.share
 	share.weight -= q.weigh(routineAcross)
 	q.size += uint64(more * (endWeight + len(c.Details)))

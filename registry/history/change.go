@@ -1,4 +1,4 @@
-package registry
+package history
 
 import (
 	"github.com/rollcall/rollcall/registry/lease"
@@ -71,8 +71,8 @@ func (e KeptEvent) Event() Event {
 
 // AppendKeptEvents appends the kept events after a revision until dst is at its capacity. kept is
 // false if an event after that revision is no longer kept.
-func (s *State) AppendKeptEvents(dst []KeptEvent, after uint64) (_ []KeptEvent, kept bool) {
-	g := &s.events
+func (r *Reader) AppendKeptEvents(dst []KeptEvent, after uint64) (_ []KeptEvent, kept bool) {
+	g := &r.events
 	if after < g.dropped.revision {
 		return dst, false
 	}
@@ -107,7 +107,7 @@ func (e KeptEvent) Read(ch *Change) {
 	if carried&eventBefore != 0 {
 		outlineLease(&c, ch, &ch.Before)
 	}
-	if carried&eventCertificate != 0 {
+	if carried&eventEnd != 0 {
 		c.Text() // the judge
 		c.Uvarint()
 		ch.Cause, ch.SilentMS = kind.cause(), c.Uvarint()
@@ -147,7 +147,7 @@ func outlineLease(c *record.Cutter, ch *Change, b *Outline) {
 
 // KeptEnd refers to an end record. It may be used without the replica's lock.
 type KeptEnd struct {
-	record          *certificate
+	record          *End
 	Revision, Epoch uint64
 }
 
@@ -167,8 +167,8 @@ func (e KeptEnd) Read(ch *Change) {
 		granted = c.RenewedAt
 	}
 	granted -= int64(min(c.LastSeq-c.Missed, 1<<30)) * int64(c.TTL/3)
-	if e.record.granted != 0 {
-		granted = e.record.granted
+	if e.record.Granted != 0 {
+		granted = e.record.Granted
 	}
 	*ch = Change{
 		Revision: c.Revision, NS: c.NS, ID: c.ID, At: c.At,

@@ -1,4 +1,4 @@
-package registry
+package history
 
 // Flap detection follows RFC 2439 (route flap damping). Each time the lease of an id ends,
 // the id gets penalty points, which halve every 15 minutes of cluster time. From 2,000
@@ -64,15 +64,18 @@ func (p penalty) flapCount() int {
 
 // Flapping tells whether the leases of an id ended too often of late, as of a cluster
 // time. It is a hint: a node that was restarted knows the kept events only.
-func (s *State) Flapping(ns, id string, now uint64) bool {
-	if s.events.flaps == 0 {
+func (r *Reader) Flapping(ns, id string, now uint64) bool {
+	if !r.AnyFlaps() {
 		return false
 	}
-	i := s.events.newestOf(s.leases.HashID(ns, id), ns, id)
+	i := r.events.newestOf(r.leases.HashID(ns, id), ns, id)
 	if i < 0 {
 		return false
 	}
-	e := s.events.at(i)
+	e := r.events.at(i)
 	at := e.record.head().cluster
 	return e.penalty.decayed(now - min(now, at)).flapping
 }
+
+// AnyFlaps reports whether Flapping may be true for any id.
+func (r *Reader) AnyFlaps() bool { return r.events.flaps > 0 }

@@ -1,61 +1,11 @@
-package registry
+package history
 
 import (
-	"cmp"
-	"fmt"
-	"slices"
 	"sort"
 
-	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/internal/slotset"
-	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/record"
-)
-
-// EventType names a change of the registry.
-type EventType uint8
-
-// The types of events. Their names are those of GET /v1/watch (docs/openapi.yaml).
-const (
-	EventRegistered EventType = iota + 1
-	EventUpdated
-	EventDraining
-	EventHeld
-	EventReleased
-	EventLeft
-	EventExpired
-	EventEvicted
-	EventReplaced
-)
-
-var eventNames = [...]string{"", "registered", "updated", "draining", "held", "released", "left", "expired", "evicted", "replaced"}
-
-func (t EventType) String() string { return core.NameOf(eventNames[:], t) }
-
-// Event is one committed change of a lease. The revisions of events rise, with gaps
-// where mailboxes changed in between.
-type Event struct {
-	Revision  uint64
-	Type      EventType
-	NS, ID    string
-	Service   string
-	Epoch     uint64
-	At        int64            // Unix milliseconds
-	Lease     *lease.Lease     // the lease after the event, nil if none is live
-	Before    *lease.Lease     // the lease before the event, nil with EventRegistered
-	EndRecord *lease.EndRecord // of the lease that the event ended, or nil
-
-	OwnerFirst  bool  // Lease is a device, and its owner had none
-	OwnerLast   bool  // the device Before ended, and its owner has no other
-	OwnerStatus bool  // the owner of Lease has another status; of the events of such a change, one has this
-	LastSeen    int64 // with OwnerLast or OwnerStatus: Presence.LastSeen of that owner
-}
-
-// The limits of the event log until a Serve sets others.
-const (
-	defaultEventMS    = 24 * 60 * 60 * 1000
-	defaultEventMax   = 100_000
-	defaultEventBytes = 64 << 20
 )
 
 const (
@@ -238,77 +188,57 @@ func (g *eventLog) forgetOldest() {
 }
 
 // overLimit tells whether the oldest event exceeds a limit and has to go.
-func (g *eventLog) overLimit(limits *Retention, clusterMS uint64) bool {
+func (g *eventLog) overLimit(limits *Limits, clusterMS uint64) bool {
 	return g.isTooLarge(limits) || clusterMS-g.at(0).record.head().cluster > limits.EventMS
 }
 
-func (g *eventLog) isTooLarge(limits *Retention) bool {
+func (g *eventLog) isTooLarge(limits *Limits) bool {
 	return g.count > int(min(limits.EventMax, eventSlots/2)) || g.bytes > limits.EventBytes
 }
 
-// logEvent adds an event to the log.
-func (s *State) logEvent(ev *Event) {
-	s.entry.record = appendEvent(s.entry.record[:0], ev, s.core.ClusterMS)
-	encoded := eventRecord(s.entry.record)
+// AddEvent adds an event to the log.
+func (s *Store) AddEvent(ev *Event) {
+	s.buffer = appendEvent(s.buffer[:0], ev, s.core.ClusterMS)
+	encoded := eventRecord(s.buffer)
 	s.events.add(ev.Revision, encoded)
 	s.core.Sum += digestEvent(ev.Revision, encoded)
-	s.image.countHistory(int(encoded.weight()))
+	s.unflushed.countHistory(int(encoded.weight()))
 }
 
 // forgetEvents drops the oldest events while the log exceeds a limit for age, number or
 // bytes. One entry drops only so many that it takes little time, but at least twice the
 // number and the bytes of the events that it added, so that the log gets within its limits.
-func (s *State) forgetEvents() {
-	g, limits := &s.events, &s.kept
+func (s *Store) forgetEvents() {
+	g, limits := &s.events, &s.limits
 	floor := g.bytes - min(g.bytes, 2*g.added)
-	for steps := forgetFloor + 2*g.made; g.count > 0 && (steps > 0 || g.bytes > floor) && g.overLimit(limits, s.core.ClusterMS); steps-- {
+	for steps := ForgetFloor + 2*g.made; g.count > 0 && (steps > 0 || g.bytes > floor) && g.overLimit(limits, s.core.ClusterMS); steps-- {
 		s.forgetOldestEvent()
 	}
 	g.made, g.added = 0, 0
 }
 
 // forgetOldestEvent removes the oldest event from the log, the digest and the persisted state.
-func (s *State) forgetOldestEvent() {
+func (s *Store) forgetOldestEvent() {
 	old := *s.events.at(0)
 	s.events.forgetOldest()
 	s.core.Sum -= digestEvent(old.revision, old.record)
 	if old.revision <= s.events.stored {
-		s.image.recordLost(record.KindEvent, old.revision)
+		s.unflushed.noteDeleted(record.KindEvent, old.revision)
 	} else {
-		s.image.countHistory(-int(old.record.weight()))
+		s.unflushed.countHistory(-int(old.record.weight()))
 	}
 }
 
-func (s *State) loadEvent(revision uint64, r *reader) error {
-	encoded := eventRecord(r.Rest())
-	if _, err := encoded.decode(revision); err != nil {
-		return err
-	}
-	s.replay.events = append(s.replay.events, loggedEvent{record: encoded, revision: revision})
-	return nil
+func digestEvent(revision uint64, record eventRecord) uint64 {
+	return digest.MixString(digest.Mix(revision, digest.SeedA), string(record))
 }
 
-// settleEvents puts the loaded events into the event log, in order, and checks them.
-func (s *State) settleEvents() error {
-	g, list := &s.events, s.replay.events
-	slices.SortFunc(list, func(a, b loggedEvent) int { return cmp.Compare(a.revision, b.revision) })
-	if uint64(len(list)) != s.replay.kept || g.dropped.revision > s.core.Revision {
-		return fmt.Errorf("found %d events, expected %d: %w", len(list), s.replay.kept, record.ErrInconsistent)
+// ForgetAllEvents empties the event log, which then begins after the current revision.
+func (s *Store) ForgetAllEvents() {
+	g := &s.events
+	for g.count > 0 {
+		s.forgetOldestEvent()
 	}
-	g.newest.Reserve(len(list))
-	last, cluster, wall := g.dropped.revision, uint64(0), g.dropped.wall
-	for _, e := range list {
-		h := e.record.head()
-		if e.revision <= last || h.cluster < cluster || h.wall < wall && s.core.Rules < core.ClockStepRules {
-			return fmt.Errorf("event of revision %d: %w", e.revision, record.ErrInconsistent)
-		}
-		last, cluster, wall = e.revision, h.cluster, h.wall
-		g.add(e.revision, e.record)
-		s.core.Sum += digestEvent(e.revision, e.record)
-	}
-	if last > s.core.Revision || cluster > s.core.ClusterMS || wall > s.core.Wall && s.core.Rules < core.ClockStepRules {
-		return fmt.Errorf("events up to revision %d: %w", last, record.ErrInconsistent)
-	}
-	g.made, g.added, g.stored = 0, 0, s.core.Revision
-	return nil
+	g.dropped, g.stored = dropped{s.core.Revision, s.core.Wall}, s.core.Revision
+	g.made, g.added = 0, 0
 }

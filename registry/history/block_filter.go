@@ -1,4 +1,4 @@
-package registry
+package history
 
 import (
 	"hash/maphash"
@@ -12,20 +12,20 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// Sieve lets a reader skip the events and end records that it does not want. All that it wants
+// BlockFilter lets a reader skip the events and end records that it does not want. All that it wants
 // pass, and some others may, so the reader still has to check each. It is not for concurrent use.
 //
 // Events and end records are kept in blocks. A full block has a summary of its attributes, by which
 // a sieve rules out the whole block. The first reader that needs a summary makes it, so summaries
 // cost writes nothing.
-type Sieve struct {
+type BlockFilter struct {
 	ns, prefix string
-	conditions []sieveCondition
+	conditions []filterCondition
 	keys       []uint32 // memory to reuse
 }
 
-// sieveCondition asks for one of some values of an attribute.
-type sieveCondition struct {
+// filterCondition asks for one of some values of an attribute.
+type filterCondition struct {
 	kind lease.Attribute
 	keys []uint32 // sorted
 }
@@ -38,47 +38,47 @@ type Interest struct {
 	IDs, Owners         []string // one of these
 }
 
-// NewSieve returns a sieve that the events of an interest pass.
-func NewSieve(in Interest) *Sieve {
-	sv := &Sieve{ns: in.NS, prefix: in.Prefix}
-	sv.require(byID, in.IDs...)
-	sv.require(lease.ByOwner, in.Owners...)
-	sv.requireIfSet(lease.ByService, in.Service)
+// NewBlockFilter returns a sieve that the events of an interest pass.
+func NewBlockFilter(in Interest) *BlockFilter {
+	sv := &BlockFilter{ns: in.NS, prefix: in.Prefix}
+	sv.Require(byID, in.IDs...)
+	sv.Require(lease.ByOwner, in.Owners...)
+	sv.RequireIfSet(lease.ByService, in.Service)
 	for _, tag := range in.Tags {
-		sv.require(lease.ByTag, tag)
+		sv.Require(lease.ByTag, tag)
 	}
 	if n := len(in.Prefix); n > 0 {
-		sv.require(byPrefix, in.Prefix[:1<<(bits.Len(uint(n))-1)])
+		sv.Require(byPrefix, in.Prefix[:1<<(bits.Len(uint(n))-1)])
 	}
 	if len(sv.conditions) == 0 { // every key includes the namespace
-		sv.require(lease.ByNamespace, "")
+		sv.Require(lease.ByNamespace, "")
 	}
 	return sv
 }
 
-// require adds the condition that an attribute has one of the values, unless there are none.
-func (sv *Sieve) require(kind lease.Attribute, values ...string) {
+// Require adds the condition that an attribute has one of the values, unless there are none.
+func (sv *BlockFilter) Require(kind lease.Attribute, values ...string) {
 	if len(values) == 0 {
 		return
 	}
 	keys := make([]uint32, len(values))
 	for i, value := range values {
-		keys[i] = sieveKey(sv.ns, value)
+		keys[i] = filterKey(sv.ns, value)
 	}
 	slices.Sort(keys)
-	sv.conditions = append(sv.conditions, sieveCondition{kind, keys})
+	sv.conditions = append(sv.conditions, filterCondition{kind, keys})
 }
 
-func (sv *Sieve) requireIfSet(kind lease.Attribute, value string) {
+func (sv *BlockFilter) RequireIfSet(kind lease.Attribute, value string) {
 	if value != "" {
-		sv.require(kind, value)
+		sv.Require(kind, value)
 	}
 }
 
 // nameSeed keeps clients from choosing names that collide. No replicated state depends on it.
 var nameSeed = maphash.MakeSeed()
 
-func sieveKey(ns, value string) uint32 {
+func filterKey(ns, value string) uint32 {
 	return uint32(digest.Mix(maphash.String(nameSeed, ns), maphash.String(nameSeed, value)))
 }
 
@@ -118,7 +118,7 @@ type block interface {
 }
 
 // rulesOut reports whether no record of a full block passes. work is in records that were read.
-func (sv *Sieve) rulesOut(b block, sum *summary) (out bool, work int) {
+func (sv *BlockFilter) rulesOut(b block, sum *summary) (out bool, work int) {
 	for _, c := range sv.conditions {
 		keys := sum[c.kind].Load()
 		if keys == nil {
@@ -140,7 +140,7 @@ func (sv *Sieve) rulesOut(b block, sum *summary) (out bool, work int) {
 }
 
 // passes checks one event without decoding it.
-func (sv *Sieve) passes(e eventRecord) bool {
+func (sv *BlockFilter) passes(e eventRecord) bool {
 	if h := e.head(); h.ns != sv.ns || !strings.HasPrefix(h.id, sv.prefix) {
 		return false
 	}
@@ -160,7 +160,7 @@ func (e eventRecord) appendKeys(dst []uint32, kind lease.Attribute) []uint32 {
 	ns, id := c.Text(), c.Text()
 	add := func(of lease.Attribute, value string) {
 		if of == kind {
-			dst = append(dst, sieveKey(ns, value))
+			dst = append(dst, filterKey(ns, value))
 		}
 	}
 	add(lease.ByNamespace, "")
@@ -223,7 +223,7 @@ func (b *endBlock) appendKeys(dst []uint32, kind lease.Attribute) []uint32 {
 	for c := b.last; c != nil && c.block == b; c = c.previous {
 		add := func(of lease.Attribute, value, _ string) bool {
 			if of == kind {
-				dst = append(dst, sieveKey(c.NS, value))
+				dst = append(dst, filterKey(c.NS, value))
 			}
 			return true
 		}
@@ -240,10 +240,10 @@ func (b *endBlock) appendKeys(dst []uint32, kind lease.Attribute) []uint32 {
 	return dst
 }
 
-// sift visits the indexes of the events that pass a sieve, from one index up or down to another,
+// visitFiltered visits the indexes of the events that pass a sieve, from one index up or down to another,
 // which is excluded. It stops early if visit returns false, or after the work of reading so many
 // events. It returns the index at which to continue.
-func (g *eventLog) sift(sv *Sieve, from, to, work int, visit func(index int) bool) (next int) {
+func (g *eventLog) visitFiltered(sv *BlockFilter, from, to, work int, visit func(index int) bool) (next int) {
 	step, offset, checked := 1, int(g.first%eventChunk), -1
 	if to < from {
 		step = -1
@@ -266,19 +266,19 @@ func (g *eventLog) sift(sv *Sieve, from, to, work int, visit func(index int) boo
 	return next
 }
 
-// SiftEvents is EventsAfter for the events that pass a sieve; limit must be positive. Its work is
+// FilterEvents is EventsAfter for the events that pass a sieve; limit must be positive. Its work is
 // bounded, so it may return few or none although more follow. It has returned all up to the revision upTo.
-func (s *State) SiftEvents(sv *Sieve, after uint64, limit int) (events []Event, upTo uint64, kept bool) {
-	if _, kept = s.EventsAfter(after, 0); !kept {
+func (r *Reader) FilterEvents(sv *BlockFilter, after uint64, limit int) (events []Event, upTo uint64, kept bool) {
+	if _, kept = r.EventsAfter(after, 0); !kept {
 		return nil, after, false
 	}
-	g := &s.events
-	next := g.sift(sv, g.indexAfter(after), g.count, eventsAtOnce, func(i int) bool {
+	g := &r.events
+	next := g.visitFiltered(sv, g.indexAfter(after), g.count, eventsAtOnce, func(i int) bool {
 		events = append(events, g.event(i))
 		return len(events) < limit
 	})
 	if next < g.count {
 		return events, g.at(next - 1).revision, true
 	}
-	return events, s.core.Revision, true
+	return events, r.core.Revision, true
 }

@@ -1,4 +1,4 @@
-package registry
+package history
 
 import (
 	"cmp"
@@ -14,11 +14,11 @@ const decodeWeight = 8
 
 // LastDropped returns the time of the newest event that is no longer kept, in Unix milliseconds.
 // It is 0 if all events are kept.
-func (s *State) LastDropped() int64 {
-	if s.events.dropped.revision <= s.first {
+func (r *Reader) LastDropped() int64 {
+	if r.events.dropped.revision <= r.core.First {
 		return 0
 	}
-	return s.events.dropped.wall
+	return r.events.dropped.wall
 }
 
 // EventSelection selects events. All its conditions must be true.
@@ -53,11 +53,11 @@ func (q *EventSelection) selects(e *Event) bool {
 			q.Critical && critical(e.Lease) && (e.EndRecord != nil || !critical(e.Before)))
 }
 
-func (q *EventSelection) newSieve() *Sieve {
-	sv := NewSieve(Interest{NS: q.NS})
-	sv.requireIfSet(byID, q.ID)
+func (q *EventSelection) newFilter() *BlockFilter {
+	sv := NewBlockFilter(Interest{NS: q.NS})
+	sv.RequireIfSet(byID, q.ID)
 	if q.Service != nil {
-		sv.require(lease.ByService, *q.Service)
+		sv.Require(lease.ByService, *q.Service)
 	}
 	var types []string
 	for _, t := range q.Types {
@@ -69,7 +69,7 @@ func (q *EventSelection) newSieve() *Sieve {
 	if q.Critical {
 		types = append(types, typeCritical)
 	}
-	sv.require(byType, types...)
+	sv.Require(byType, types...)
 	return sv
 }
 
@@ -82,27 +82,27 @@ type EventScan struct {
 
 	events  []Event
 	logDone bool
-	ends    endScan
+	ends    EndScan
 	older   []*lease.EndRecord // the newest selected end records before the log, and perhaps more
 }
 
 // ScanEvents does one step of a scan, and reports whether another step follows.
-func (s *State) ScanEvents(sc *EventScan) (more bool) {
+func (r *Reader) ScanEvents(sc *EventScan) (more bool) {
 	if sc.logDone {
-		return s.certificates.stepEnds(&sc.ends, sc.visitEnd)
+		return r.ScanEnds(&sc.ends, sc.visitEnd)
 	}
-	if sc.ends.sieve == nil {
-		sc.ends.sieve = sc.newSieve()
+	if sc.ends.Filter == nil {
+		sc.ends.Filter = sc.newFilter()
 	}
-	g := &s.events
-	sc.Before = cmp.Or(sc.Before, s.core.Revision+1)
+	g := &r.events
+	sc.Before = cmp.Or(sc.Before, r.core.Revision+1)
 	from, tooOld := g.indexAfter(sc.Before-1)-1, -1
 	if g.stepsBack == 0 {
 		from = min(from, g.lastAt(sc.Until))
 		tooOld = sort.Search(from+1, func(i int) bool { return g.at(i).record.head().wall >= sc.Since }) - 1
 	}
-	left := browseStep
-	next := g.sift(sc.ends.sieve, from, tooOld, browseStep, func(i int) bool {
+	left := scanStep
+	next := g.visitFiltered(sc.ends.Filter, from, tooOld, scanStep, func(i int) bool {
 		if ev := g.event(i); sc.selects(&ev) {
 			sc.events = append(sc.events, ev)
 		}
@@ -116,10 +116,10 @@ func (s *State) ScanEvents(sc *EventScan) (more bool) {
 		return false
 	}
 	sc.logDone = next == tooOld
-	return !sc.logDone || tooOld < 0 && s.LastDropped() != 0
+	return !sc.logDone || tooOld < 0 && r.LastDropped() != 0
 }
 
-func (sc *EventScan) visitEnd(c *certificate, _ bool) {
+func (sc *EventScan) visitEnd(c *End, _ bool) {
 	if c.Revision >= sc.Before || !sc.selectsPlace(c.NS, c.ID, c.At) || !sc.selectsService(c.Service) {
 		return
 	}
@@ -149,8 +149,8 @@ func (sc *EventScan) Events() []Event {
 
 // EarlierEnds continues the History of an id with events that are made from its end records, as far as
 // their own events were dropped. They have neither Lease nor Before.
-func (s *State) EarlierEnds(ns, id string, before uint64, limit int) (events []Event) {
-	k, newest := s.certificates, s.events.dropped.revision
+func (r *Reader) EarlierEnds(ns, id string, before uint64, limit int) (events []Event) {
+	k, newest := r.ends, r.events.dropped.revision
 	if before > 0 {
 		newest = min(newest, before-1)
 	}
@@ -172,14 +172,4 @@ func eventOf(c *lease.EndRecord) Event {
 		e.Epoch = c.Revision // of the lease that took over
 	}
 	return e
-}
-
-func eventTypeOf(c lease.Cause) EventType {
-	return [...]EventType{lease.CauseExpired: EventExpired, lease.CauseLeft: EventLeft, lease.CauseEvicted: EventEvicted, lease.CauseReplaced: EventReplaced}[c]
-}
-
-// ParseEventType returns the type of that name.
-func ParseEventType(name string) (EventType, bool) {
-	i := slices.Index(eventNames[:], name)
-	return EventType(max(i, 0)), i > 0
 }

@@ -1,4 +1,4 @@
-package registry
+package history
 
 import (
 	"encoding/binary"
@@ -17,7 +17,7 @@ type eventRecord string
 const (
 	eventLease = 1 << iota
 	eventBefore
-	eventCertificate
+	eventEnd
 	eventSameSpec  // Before and Lease have the same Spec, which is there once
 	eventRenewed   // the certificate has RenewedAt; from rules level 1 on
 	eventEvictedBy // the certificate has EvictedBy; from rules level 2 on
@@ -100,7 +100,7 @@ func appendEvent(dst []byte, ev *Event, cluster uint64) []byte {
 func (ev *Event) carried() byte {
 	same := ev.Lease != nil && ev.Before != nil && ev.Lease.Spec.Equal(&ev.Before.Spec)
 	return record.Bit(ev.Lease != nil, eventLease) | record.Bit(ev.Before != nil, eventBefore) |
-		record.Bit(ev.EndRecord != nil, eventCertificate) | record.Bit(same, eventSameSpec) |
+		record.Bit(ev.EndRecord != nil, eventEnd) | record.Bit(same, eventSameSpec) |
 		record.Bit(ev.EndRecord != nil && ev.EndRecord.RenewedAt != 0, eventRenewed) |
 		record.Bit(ev.EndRecord != nil && ev.EndRecord.EvictedBy != "", eventEvictedBy) |
 		record.Bit(ev.EndRecord != nil && ev.EndRecord.Details != "", eventSpec) | record.Bit(ev.presence() != 0, eventPresence)
@@ -128,7 +128,7 @@ func (ev *Event) appendLease(dst []byte, l *lease.Lease) []byte {
 
 // decode returns the event of that revision. The error is [ErrMalformed].
 func (e eventRecord) decode(revision uint64) (Event, error) {
-	r := newReader([]byte(e))
+	r := record.NewReader([]byte(e))
 	r.Uvarint() // the cluster time
 	ev := Event{Revision: revision, At: r.Varint(), NS: r.Text(), ID: r.Text(), Type: EventType(r.Byte())}
 	carried := r.Flags(eventAll)
@@ -144,14 +144,14 @@ func (e eventRecord) decode(revision uint64) (Event, error) {
 		ev.LastSeen = ev.At - r.Varint()
 	}
 	if carried&eventLease != 0 {
-		ev.Lease = r.eventLease(&ev, lease.ReadSpec(&r.Reader))
+		ev.Lease = readEventLease(&r, &ev, lease.ReadSpec(&r))
 		ev.Epoch, ev.Service = ev.Lease.Epoch, ev.Lease.Spec.Service
 	}
 	if carried&eventBefore != 0 {
-		ev.Before = r.eventBefore(&ev, carried)
+		ev.Before = readBefore(&r, &ev, carried)
 	}
-	if carried&eventCertificate != 0 {
-		ev.EndRecord = r.eventCertificate(&ev)
+	if carried&eventEnd != 0 {
+		ev.EndRecord = readEventEnd(&r, &ev)
 		if carried&eventRenewed != 0 {
 			ev.EndRecord.RenewedAt = ev.Before.RenewedAt
 		}
@@ -169,14 +169,14 @@ func (e eventRecord) decode(revision uint64) (Event, error) {
 		}
 		ev.EndRecord.Failed, ev.EndRecord.Reason = true, r.Text()
 	}
-	return ev, r.err()
+	return ev, r.Err()
 }
 
 // mayCarry tells whether an event of this type can have these parts.
 func (t EventType) mayCarry(carried byte) bool {
 	const both = eventLease | eventBefore
 	carried &^= eventPresence
-	if carried&eventCertificate != 0 {
+	if carried&eventEnd != 0 {
 		carried &^= eventRenewed | eventSpec
 	}
 	if t == EventEvicted {
@@ -188,14 +188,14 @@ func (t EventType) mayCarry(carried byte) bool {
 	case EventUpdated, EventDraining, EventHeld, EventReleased:
 		return parts == both
 	case EventLeft, EventExpired, EventEvicted:
-		return carried == eventBefore|eventCertificate
+		return carried == eventBefore|eventEnd
 	case EventReplaced:
-		return parts == both|eventCertificate
+		return parts == both|eventEnd
 	}
 	return false
 }
 
-func (r *reader) eventLease(ev *Event, spec lease.Spec) *lease.Lease {
+func readEventLease(r *record.Reader, ev *Event, spec lease.Spec) *lease.Lease {
 	states := lease.State(r.Byte())
 	l := &lease.Lease{NS: ev.NS, ID: ev.ID, Spec: spec, State: states & 0xf, Resumes: states >> 4, HeldReason: r.Text()}
 	l.Epoch, l.Revision = ev.Revision-r.Uvarint(), ev.Revision-r.Uvarint()
@@ -207,15 +207,15 @@ func (r *reader) eventLease(ev *Event, spec lease.Spec) *lease.Lease {
 	return l
 }
 
-func (r *reader) eventBefore(ev *Event, carried byte) *lease.Lease {
+func readBefore(r *record.Reader, ev *Event, carried byte) *lease.Lease {
 	if carried&eventSameSpec != 0 {
-		return r.eventLease(ev, ev.Lease.Spec)
+		return readEventLease(r, ev, ev.Lease.Spec)
 	}
-	return r.eventLease(ev, lease.ReadSpec(&r.Reader))
+	return readEventLease(r, ev, lease.ReadSpec(r))
 }
 
-// eventCertificate reads the certificate of ev.Before.
-func (r *reader) eventCertificate(ev *Event) *lease.EndRecord {
+// readEventEnd reads the certificate of ev.Before.
+func readEventEnd(r *record.Reader, ev *Event) *lease.EndRecord {
 	b := ev.Before
 	c := &lease.EndRecord{
 		NS: ev.NS, ID: ev.ID, Service: b.Spec.Service, Epoch: b.Epoch, Cause: ev.Type.cause(), At: ev.At,
@@ -226,19 +226,4 @@ func (r *reader) eventCertificate(ev *Event) *lease.EndRecord {
 		ev.Epoch, ev.Service = c.Epoch, c.Service
 	}
 	return c
-}
-
-// cause returns why the lease of an event of this type ended, 0 if it did not.
-func (t EventType) cause() lease.Cause {
-	switch t {
-	case EventExpired:
-		return lease.CauseExpired
-	case EventLeft:
-		return lease.CauseLeft
-	case EventEvicted:
-		return lease.CauseEvicted
-	case EventReplaced:
-		return lease.CauseReplaced
-	}
-	return 0
 }
