@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 func (n *node) passDays(days int) {
@@ -20,7 +21,7 @@ func (n *node) passDays(days int) {
 func TestOwnersAreListedInPages(t *testing.T) {
 	testPeople(t, func(t *testing.T, s *ticketServer) {
 		device := func(ns, id, owner string, status lease.Status) uint64 {
-			return s.node.do(&registry.Grant{NS: ns, ID: id, TTL: 120_000, Spec: lease.Spec{Owner: owner}, Choice: &registry.Choice{Status: status}}).Lease.Epoch
+			return s.node.do(&registry.Grant{NS: ns, ID: id, TTL: 120_000, Spec: lease.Spec{Owner: owner}, Choice: &presence.Choice{Status: status}}).Lease.Epoch
 		}
 		device("chat", "a", "Jo Doe", lease.StatusBusy)
 		s.node.do(&registry.Leave{NS: "chat", ID: "b", Epoch: device("chat", "b", "bob", lease.StatusOnline)})

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 var lobbyPeople = object{"view": "people", "service": "lobby"}
@@ -67,8 +68,8 @@ func TestPeopleViewSendsOnlyWhatDiffers(t *testing.T) {
 				{&registry.Evict{NS: tab.NS, ID: "other"}, `[{"meta":{"pen":null,"slide":"1"},"owner":"ann"}]`},
 				{grant("flag", lease.Spec{Tags: []string{"flag:typing"}}), `[{"flags":["typing"],"owner":"ann"}]`},
 				{&registry.Evict{NS: tab.NS, ID: "flag"}, `[{"flags":[],"owner":"ann"}]`},
-				{patch(registry.PersonPatch{Choice: &registry.Choice{Status: lease.StatusBusy}}), `[{"owner":"ann","status":"busy"}]`},
-				{patch(registry.PersonPatch{Choice: &registry.Choice{Status: lease.StatusInvisible}}), `[{"owner":"ann","status":"online"}]`},
+				{patch(registry.PersonPatch{Choice: &presence.Choice{Status: lease.StatusBusy}}), `[{"owner":"ann","status":"busy"}]`},
+				{patch(registry.PersonPatch{Choice: &presence.Choice{Status: lease.StatusInvisible}}), `[{"owner":"ann","status":"online"}]`},
 				{patch(registry.PersonPatch{Profile: new("")}), `[{"owner":"ann","profile":null}]`},
 				{&registry.Evict{NS: tab.NS, ID: tab.ID}, `[{"left":true,"owner":"ann"}]`},
 			} {

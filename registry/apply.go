@@ -36,11 +36,8 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 		out.Results[i] = s.applyCommand(c)
 	}
 	s.cascade()
-	profiles{s}.endEntry()
-	memberships{s}.endEntry()
-	s.settleStatuses()
+	s.presence.EndEntry(s.retention.LastSeen)
 	s.history.EndEntry()
-	s.owners.ForgetSightings(history.ForgetFloor, s.retention.LastSeen)
 	s.leases.DropRestedHolds()
 	s.locks.EndEntry()
 	for _, t := range s.topics {
@@ -92,9 +89,15 @@ func (s *State) emitEvent(kind history.EventType, before, l *lease.Lease, c *lea
 	} else {
 		ev.NS, ev.ID, ev.Service, ev.Epoch = c.NS, c.ID, c.Service, c.Epoch
 	}
-	s.notePresence(&ev)
+
+	owner := s.presence.ChangeOf(before, l, c != nil)
+	ev.OwnerFirst = owner.First
+	ev.OwnerLast = owner.Last
+	ev.OwnerStatus = owner.Status
+	ev.LastSeen = owner.LastSeen
+
 	if c != nil {
-		memberships{s}.markChanged(before)
+		s.presence.MarkChanged(before)
 	}
 	s.entry.events = append(s.entry.events, ev)
 	s.history.AddEvent(&ev)

@@ -36,7 +36,7 @@ func (c *PutBan) apply(s *State) Result {
 	b, found := s.policy.Ban(c.Ban.BanKey)
 	before := b
 	switch {
-	case s.entry.ownerSteps > ownerSteps:
+	case s.presence.IsBusy():
 		return s.unchangedResult(core.Busy)
 	case c.Lift && !found:
 		return s.unchangedResult(core.NotFound)
@@ -53,7 +53,7 @@ func (c *PutBan) apply(s *State) Result {
 	if b == before { // a retry spares the leases of newer tickets
 		return s.unchangedResult(core.OK)
 	}
-	for _, slot := range s.leasesOf(s.owners.Find(b.NS, b.Owner)) {
+	for _, slot := range s.presence.LeasesOf(s.presence.Find(b.NS, b.Owner)) {
 		// The children of a device follow it.
 		if l := s.leases.Copy(slot); l.ByTicket() && (b.Room == "" && l.Spec.IsDevice() || b.Room != "" && l.Spec.Service == b.Room) {
 			s.endByCommand(slot, ending{cause: lease.CauseEvicted, evictedBy: c.By}, history.EventEvicted)

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/presence"
 	"github.com/rollcall/rollcall/registry/tables"
 )
 
@@ -19,10 +20,10 @@ import (
 func auditOwnerLists(s *State) error {
 	for _, ns := range []string{"ns", "a", "b"} {
 		for _, online := range []bool{true, false} {
-			listed := s.Owners(OwnerQuery{NS: ns, Online: online, Offline: !online, Limit: 1 << 20})
+			listed := s.Presence().Owners(presence.OwnerQuery{NS: ns, Online: online, Offline: !online, Limit: 1 << 20})
 			for _, name := range append([]string{"ann", "bob"}, listed...) {
 				_, found := slices.BinarySearch(listed, name)
-				if p := s.Presence(ns, name); found != (p.Online == online && p != Presence{}) {
+				if p := s.Presence().Of(ns, name); found != (p.Online == online && p != presence.Presence{}) {
 					return fmt.Errorf("%s has the presence %+v, and the list with online=%v is %v", name, p, online, listed)
 				}
 			}
@@ -158,7 +159,7 @@ func BenchmarkOwnersPage(t *testing.B) {
 				}
 			}
 			for t.Loop() {
-				b.r.Owners(OwnerQuery{NS: "ns", Offline: true, Limit: 100})
+				b.r.Presence().Owners(presence.OwnerQuery{NS: "ns", Offline: true, Limit: 100})
 			}
 		})
 	}

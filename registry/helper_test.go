@@ -199,7 +199,7 @@ func (s *State) recount() (sum uint64) {
 			sum += c.digest()
 		}
 	}
-	sum += s.owners.Digest()
+	sum += s.presence.Digest()
 	for i := range s.events.count {
 		e := s.events.at(i)
 		sum += history.digestEvent(e.revision, e.record)

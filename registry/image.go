@@ -21,13 +21,13 @@ func (s *State) Flush(put func(kind record.Kind, key, value []byte)) {
 		t.Flush(w)
 	}
 	s.locks.Flush(w)
-	s.owners.Flush(w)
+	s.presence.Flush(w)
 	w.Put(record.KindMeta, []byte(metaKey), s.appendMeta(nil))
 }
 
 // FlushSize returns about how many bytes Flush would pass now.
 func (s *State) FlushSize() int {
-	size := s.history.FlushSize() + s.leases.FlushSize() + s.locks.FlushSize() + s.owners.FlushSize()
+	size := s.history.FlushSize() + s.leases.FlushSize() + s.locks.FlushSize() + s.presence.FlushSize()
 	for _, t := range s.topics {
 		size += t.FlushSize()
 	}

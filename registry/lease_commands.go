@@ -6,6 +6,7 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/presence"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -23,12 +24,12 @@ type Grant struct {
 	// OwnerLimit is how many leases the owner may have, this one included; 0 is no limit.
 	OwnerLimit uint32
 	// Choice sets the status of the owner. It needs PeopleRules.
-	Choice *Choice
+	Choice *presence.Choice
 	// Continues is an earlier epoch of the same holder. If that one ended drained, the new lease
 	// begins drained. It needs DrainRules.
 	Continues uint64
 	// Written dates the meta of a membership. It needs MetaOrderRules.
-	Written *Written
+	Written *presence.Written
 }
 
 // Bits among the fields of a Grant.
@@ -61,7 +62,7 @@ func (c *Grant) rules() uint32 {
 
 func (*Grant) effect() effect { return growsState }
 func (c *Grant) size() int {
-	return namedSize(c.NS, c.ID) + len(c.Key) + lease.SpecSize(&c.Spec) + choiceSize + binary.MaxVarintLen64 + len(c.Written.append(nil))
+	return namedSize(c.NS, c.ID) + len(c.Key) + lease.SpecSize(&c.Spec) + presence.ChoiceSize + binary.MaxVarintLen64 + len(c.Written.Append(nil))
 }
 
 func (c *Grant) encode(dst []byte) []byte {
@@ -78,12 +79,12 @@ func (c *Grant) encode(dst []byte) []byte {
 		dst = binary.AppendUvarint(dst, uint64(c.OwnerLimit))
 	}
 	if c.Choice != nil {
-		dst = c.Choice.append(dst)
+		dst = c.Choice.Append(dst)
 	}
 	if c.Continues != 0 {
 		dst = binary.AppendUvarint(dst, c.Continues)
 	}
-	return c.Written.append(dst)
+	return c.Written.Append(dst)
 }
 
 func (*Grant) decode(r *reader, kind commandKind) Command { return new(r.grant(kind)) }
@@ -96,13 +97,13 @@ func (r *reader) grant(kind commandKind) Grant {
 		c.OwnerLimit = r.Uvarint32()
 	}
 	if bits&grantChoice != 0 {
-		c.Choice = r.choice()
+		c.Choice = presence.ReadChoice(&r.Reader)
 	}
 	if bits&grantContinues != 0 {
 		c.Continues = r.Uvarint()
 	}
 	if bits&grantWritten != 0 {
-		c.Written = r.written()
+		c.Written = presence.ReadWritten(&r.Reader)
 	}
 	return c
 }
@@ -206,8 +207,8 @@ func (s *State) addLease(c *Grant, epoch, replaced uint64) *lease.Lease {
 		state = lease.Draining
 	}
 	if c.Spec.Owner != "" { // so c is the copy from resolveRelations
-		c.Spec.Person.Status = s.statusOfNew(c)
-		memberships{s}.grant(c, epoch)
+		c.Spec.Person.Status = s.presence.StatusOfNew(c.NS, c.ID, &c.Spec, c.Choice)
+		s.presence.WriteGrantedMeta(c.NS, &c.Spec, epoch, c.Written)
 	}
 	spec := c.Spec
 	if s.inheritsDrain(c) {
@@ -356,16 +357,16 @@ func (*Patch) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *Patch) apply(s *State) Result {
-	if c.Person != nil && s.entry.ownerSteps > ownerSteps {
+	if c.Person != nil && s.presence.IsBusy() {
 		return s.unchangedResult(core.Busy)
 	}
-	r := profiles{s}.resolvePatch(c).applyToLease(s)
+	r := s.withNewestProfile(c).applyToLease(s)
 	if c.Person == nil || r.Code != core.OK || r.Lease.Spec.Owner == "" {
 		return r
 	}
-	o := s.owners.Find(c.NS, r.Lease.Spec.Owner)
-	c.Person.Choice.store(s.owners, o, c.ID)
-	s.settleStatus(o)
+	o := s.presence.Find(c.NS, r.Lease.Spec.Owner)
+	s.presence.Choose(o, c.ID, c.Person.Choice)
+	s.presence.SettleStatus(o)
 	return s.presentLease(core.OK, r.Lease.Slot)
 }
 
@@ -387,7 +388,7 @@ func (c *Patch) applyToLease(s *State) Result {
 	if c.Merge != nil && len(after.Spec.Meta) > lease.MaxMetaPairs {
 		return s.unchangedResult(core.TooMuchMeta)
 	}
-	if visible := (memberships{s}).patch(c, &before, &after); !visible {
+	if visible := s.presence.WritePatchedMeta(c.metaPatch(), &before, &after); !visible {
 		if !lease.SameContent(&before, &after) { // only the order of writes has changed
 			s.core.NextRevision()
 			s.leases.Repack(slot, &after.Spec)
@@ -445,6 +446,6 @@ func (s *State) rewriteLease(slot uint32, to *lease.Lease) {
 	s.locks.Touch(to.Epoch)
 
 	if to.IsPersonal() != wasPersonal {
-		s.owners.Recount(s.owners.Find(to.NS, to.Spec.Owner), s.leases.At(slot))
+		s.presence.Recount(s.presence.Find(to.NS, to.Spec.Owner), s.leases.At(slot))
 	}
 }

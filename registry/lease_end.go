@@ -33,7 +33,7 @@ func (s *State) endLease(slot uint32, how ending) (*lease.Lease, *lease.EndRecor
 	c := s.newEnd(slot, how)
 	c.Drained = s.core.Rules >= core.DrainRules && before.IsDrained() && !s.tables.KeepsDrain(before.NS, before.ID) // a kept drain ends with its record
 	if before.Spec.IsDevice() {
-		s.noteSighting(before, how.cause)
+		s.presence.NoteLastSeen(before, how.cause)
 	}
 	if !how.keepsMail {
 		s.mail.AbandonCopies(s.leases.At(slot).Box)

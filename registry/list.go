@@ -58,7 +58,7 @@ func (s *State) Services(ns, after string, limit int) (list []ServiceCount) {
 		g := s.leases.Group(number)
 		list = append(list, ServiceCount{
 			Service: g.Service, Alive: int(g.ByState[lease.Alive]), Draining: int(g.ByState[lease.Draining]),
-			Held: int(g.ByState[lease.Held]), Revision: g.Revision, Owners: s.owners.InGroup(number), Tickets: int(g.Tickets),
+			Held: int(g.ByState[lease.Held]), Revision: g.Revision, Owners: s.presence.InGroup(number), Tickets: int(g.Tickets),
 		})
 		return true
 	})

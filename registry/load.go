@@ -70,7 +70,7 @@ func (s *State) loadNamed(rawKey []byte, r *reader) error {
 	if known, err := s.locks.Load(key, r.Reader); known {
 		return err
 	}
-	if known, err := s.owners.Load(key, r.Reader); known {
+	if known, err := s.presence.Load(key, r.Reader); known {
 		return err
 	}
 	if known, err := s.leases.LoadNamed(key, r.Reader); known {
@@ -88,7 +88,7 @@ func (s *State) Loaded() error {
 		s.history.Loaded,
 		s.settleTopics,
 		func() error { return s.locks.Loaded(s.markContender) },
-		s.owners.Loaded,
+		s.presence.Loaded,
 		s.recallDevices,
 	} {
 		if err := step(); err != nil {

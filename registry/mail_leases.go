@@ -1,10 +1,11 @@
 package registry
 
 import (
-	"slices"
+	"strings"
 
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 // mailView is what package mail sees of the state. It implements mail.Leases and mail.Quotas.
@@ -35,29 +36,12 @@ func (v mailView) WasPersonal(ns, id string) bool {
 	return ended != nil && lease.IsPersonal(id, ended.Details.Relations().Owner, ended.Port)
 }
 
-// IsPerson goes by the devices of an owner, or else by its last sighting. It cannot use
-// Owner.IsDevice, which is no part of the replicated state.
-func (v mailView) IsPerson(ns, owner string) bool {
-	o := v.state.owners.Find(ns, owner)
-	if len(o.Devices) == 0 {
-		return o.WasSeenAsPerson()
-	}
-
-	isProgram := func(slot uint32) bool { return !v.IsPersonal(slot) }
-	return !slices.ContainsFunc(v.AppendDevices(nil, ns, owner), isProgram)
-}
-
-func (v mailView) WasDevice(ns, owner string) bool {
-	o := v.state.owners.Find(ns, owner)
-	return o.WasSeen() && !o.WasSeenAsPerson()
-}
-
 func (v mailView) IsRoom(ns, service, sender string) bool {
 	return v.state.audienceOf(ns, service, sender) != withoutTickets
 }
 
 func (v mailView) AppendDevices(slots []uint32, ns, owner string) []uint32 {
-	for _, epoch := range v.state.owners.Find(ns, owner).Devices {
+	for _, epoch := range v.state.presence.Find(ns, owner).Devices {
 		slot, _ := v.state.leases.FindEpoch(epoch)
 		slots = append(slots, slot)
 	}
@@ -73,13 +57,13 @@ func (v mailView) Members(ns, service, sender string) (slots []uint32, scanned i
 		return nil, 0, true
 	}
 
-	to, count := s.audienceOf(ns, service, sender), s.Count(ns, service)
+	to, count := s.audienceOf(ns, service, sender), s.presence.Count(ns, service)
 	scanned = count.Leases // not the visits: collisions of hashes differ between replicas
 	switch to {
 	case onlyRoom:
-		count = s.RoomCount(ns, service)
+		count = s.presence.RoomCount(ns, service)
 	case withoutTickets:
-		count = Count{Leases: count.Leases - int(s.leases.Group(group).Tickets)} // the scan counts the owners
+		count = presence.Count{Leases: count.Leases - int(s.leases.Group(group).Tickets)} // the scan counts the owners
 	}
 	if count.Leases > mail.MaxRecipientLeases || count.Owners > mail.MaxRecipients {
 		return nil, 0, false
@@ -123,3 +107,10 @@ func (v mailView) Members(ns, service, sender string) (slots []uint32, scanned i
 func (v mailView) AdmitsNamespace(ns string) bool { return v.state.AdmitsNamespace(ns) }
 func (v mailView) MailQuota() uint64              { return v.state.policy.Quotas().MailBytes }
 func (v mailView) OwnerMailLimit() uint64         { return v.state.policy.OwnerMailLimit() }
+
+func (v mailView) IsPerson(ns, owner string) bool  { return v.state.presence.IsPerson(ns, owner) }
+func (v mailView) WasDevice(ns, owner string) bool { return v.state.presence.WasDevice(ns, owner) }
+
+func (v mailView) SeemsPerson(ns, owner, sender string) bool {
+	return v.state.presence.SeemsPerson(ns, owner, strings.HasPrefix(sender, mail.SenderOwner))
+}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 // The script says which write of each key is the latest. MergeMeta must agree, and so must clients that
@@ -30,7 +31,7 @@ func TestLatestWriteOfEachKeyWins(t *testing.T) {
 				tab: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "tab"), key: rapid.SampledFrom([]string{"x", "y"}).Draw(rt, "key"),
 				value: rapid.SampledFrom([]string{"1", "2", ""}).Draw(rt, "value"), at: int64(10 + step - rapid.SampledFrom([]int{0, 0, 5}).Draw(rt, "age")),
 			}
-			when := &Written{Seq: uint64(step + 2), Keys: []WrittenKey{{w.key, w.at}}}
+			when := &presence.Written{Seq: uint64(step + 2), Keys: []presence.WrittenKey{{Key: w.key, MS: w.at}}}
 			patch := &Patch{NS: "ns", ID: w.tab, Epoch: epochs[w.tab], Merge: &lease.MetaMerge{Set: []lease.Pair{{Key: w.key, Value: w.value}}}, Person: &PersonPatch{Written: when}}
 			overwritten := func(old write) bool { return old.tab == w.tab && old.key == w.key }
 			var c Command = patch
@@ -72,7 +73,7 @@ func TestLatestWriteOfEachKeyWins(t *testing.T) {
 			}
 			leases := loaded.List(Query{NS: "ns", Limit: 10}).Leases
 			for reader, got := range map[string]map[string]string{
-				"MergeMeta":  MergeMeta(leases),
+				"MergeMeta":  presence.MergeMeta(leases),
 				"a snapshot": newestWins(leases, func(l lease.Lease) uint64 { return l.Revision }),
 				"a watch":    newestWins(leases, func(l lease.Lease) uint64 { return metaChanged[l.ID] }),
 			} {
@@ -99,7 +100,7 @@ func newestWins(leases []lease.Lease, revision func(lease.Lease) uint64) map[str
 }
 
 func TestMetaWritesCostAtMostOneEvent(t *testing.T) {
-	for _, when := range []*Written{nil, {Seq: 1}} {
+	for _, when := range []*presence.Written{nil, {Seq: 1}} {
 		b := newPeopleBench(t)
 		epochs := map[string]uint64{}
 		for _, id := range []string{"a", "b"} {
@@ -112,7 +113,7 @@ func TestMetaWritesCostAtMostOneEvent(t *testing.T) {
 			events    int
 		}{{"a", "0", 1}, {"a", "0", 0}, {"b", "1", 1}, {"b", "2", 1}, {"a", "3", 1}} {
 			out := b.entry(&Patch{NS: "ns", ID: step.id, Epoch: epochs[step.id], Merge: &lease.MetaMerge{Set: []lease.Pair{{Key: "x", Value: step.value}}}, Person: &PersonPatch{Written: when}})
-			got := MergeMeta(b.r.List(Query{NS: "ns", Limit: 10}).Leases)
+			got := presence.MergeMeta(b.r.List(Query{NS: "ns", Limit: 10}).Leases)
 			if len(out.Events) != step.events || !maps.Equal(got, map[string]string{"old": "b", "x": step.value}) {
 				t.Errorf("step %d with %v: %d events, and the meta %v", i, when, len(out.Events), got)
 			}

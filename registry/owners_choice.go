@@ -1,43 +1,19 @@
 package registry
 
 import (
-	"github.com/rollcall/rollcall/registry/internal/owners"
+	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/presence"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// Choice is a status that a person has chosen on a device. It may arrive late, or twice.
-type Choice struct {
-	Status lease.Status
-	AgeMS  uint32 // orders it among the choices of other devices
-	Seq    uint64 // orders it among those of its own device, unless it is 0
-}
-
-// choiceSize bounds the length of an encoded Choice.
-const choiceSize = 16
-
-func (c *Choice) append(dst []byte) []byte {
-	return record.AppendUvarints(append(dst, byte(c.Status)), uint64(c.AgeMS), c.Seq)
-}
-
-func (r *reader) choice() *Choice {
-	return &Choice{lease.Status(r.Byte()), r.Uvarint32(), r.Uvarint()}
-}
-
-// store passes a choice of a device, which may be nil, to its owner.
-func (c *Choice) store(t *owners.Table, o *owners.Owner, device string) {
-	if c != nil {
-		t.Choose(o, owners.Choice{Device: device, Status: uint8(c.Status), AgeMS: c.AgeMS, Seq: c.Seq})
-	}
-}
-
 // PersonPatch is the part of a Patch that concerns the owner of the lease. A lease without one ignores it.
 type PersonPatch struct {
-	Choice  *Choice
+	Choice  *presence.Choice
 	Idle    *bool
 	Profile *string
 	Stamp   lease.ProfileStamp // of Profile
-	Written *Written           // it needs MetaOrderRules
+	Written *presence.Written  // it needs MetaOrderRules
 }
 
 // Bits that begin an encoded PersonPatch.
@@ -56,18 +32,18 @@ func (p *PersonPatch) append(dst []byte) []byte {
 		record.Bit(p.Idle != nil && *p.Idle, patchIsIdle)|record.Bit(p.Profile != nil, patchProfile)|record.Bit(p.Written != nil, patchWritten)|
 		record.Bit(p.Stamp != lease.ProfileStamp{}, patchStamp))
 	if p.Choice != nil {
-		dst = p.Choice.append(dst)
+		dst = p.Choice.Append(dst)
 	}
 	if p.Profile != nil {
 		dst = record.AppendString(dst, *p.Profile)
 	}
-	return p.Stamp.Append(p.Written.append(dst))
+	return p.Stamp.Append(p.Written.Append(dst))
 }
 
 func (r *reader) personPatch() *PersonPatch {
 	p, bits := new(PersonPatch), r.Flags(patchWholePerson)
 	if bits&patchChoice != 0 {
-		p.Choice = r.choice()
+		p.Choice = presence.ReadChoice(&r.Reader)
 	}
 	if bits&patchIdle != 0 {
 		p.Idle = new(bits&patchIsIdle != 0)
@@ -76,7 +52,7 @@ func (r *reader) personPatch() *PersonPatch {
 		p.Profile = new(r.Text())
 	}
 	if bits&patchWritten != 0 {
-		p.Written = r.written()
+		p.Written = presence.ReadWritten(&r.Reader)
 	}
 	if bits&patchStamp != 0 {
 		p.Stamp = lease.ReadProfileStamp(&r.Reader)
@@ -91,4 +67,51 @@ func (p *PersonPatch) applyTo(person *lease.Person) {
 	if p.Profile != nil {
 		person.Profile, person.Stamp = *p.Profile, p.Stamp
 	}
+}
+
+// withNewestProfile returns a Patch whose profile is no older than that of the lease's owner.
+func (s *State) withNewestProfile(c *Patch) *Patch {
+	if c.Person == nil || c.Person.Profile == nil {
+		return c
+	}
+	slot, alive := s.leases.FindID(c.NS, c.ID)
+	if !alive || s.leases.At(slot).Epoch != c.Epoch {
+		return c
+	}
+
+	l := s.leases.At(slot)
+	offered := lease.Person{Profile: *c.Person.Profile, Stamp: c.Person.Stamp}
+	s.presence.AdoptProfile(c.NS, s.leases.Group(l.Group).Service, l.Relations().Owner, &offered)
+
+	person := *c.Person
+	person.Profile = &offered.Profile
+	person.Stamp = offered.Stamp
+
+	patch := *c
+	patch.Person = &person
+	return &patch
+}
+
+// metaPatch returns what package presence needs to order the writes of a membership.
+func (c *Patch) metaPatch() presence.MetaPatch {
+	p := presence.MetaPatch{Replaces: c.Meta != nil, Merge: c.Merge}
+	if c.Person != nil {
+		p.Written = c.Person.Written
+	}
+	return p
+}
+
+// leaseWriter implements presence.LeaseWriter.
+type leaseWriter struct{ state *State }
+
+func (w leaseWriter) Update(before *lease.Lease, after lease.Lease) {
+	s := w.state
+	s.rewriteLease(before.Slot, &after)
+	s.emitEvent(history.EventUpdated, before, new(s.leases.Copy(before.Slot)), nil)
+}
+
+func (w leaseWriter) SetProfile(ns, id string, epoch uint64, to lease.Person) {
+	person := PersonPatch{Profile: &to.Profile, Stamp: to.Stamp}
+	patch := Patch{NS: ns, ID: id, Epoch: epoch, Person: &person}
+	patch.applyToLease(w.state)
 }

@@ -30,7 +30,7 @@ func (*ForgetOwner) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *ForgetOwner) apply(s *State) Result {
-	o := s.owners.Find(c.NS, c.Owner)
+	o := s.presence.Find(c.NS, c.Owner)
 	if len(o.Devices) > 0 {
 		slot, _ := s.leases.FindEpoch(o.Devices[0])
 		return s.presentLease(core.Taken, slot)
@@ -43,7 +43,7 @@ func (c *ForgetOwner) apply(s *State) Result {
 		r.Code = core.Duplicate
 	case r.Mail.Pending == 0:
 		s.core.NextRevision() // so that a read can wait for the change
-		s.owners.Forget(o)
+		s.presence.Forget(o)
 		r.Revision = s.core.Revision
 	}
 	return r

@@ -6,6 +6,7 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 // newRetiredValve returns a bench on which the owner valve is offline, with one waiting message and one in its mailbox.
@@ -14,7 +15,7 @@ func newRetiredValve(t *testing.T) ownerMail {
 	b.entry(&SetRules{Level: core.ForgetRules})
 
 	device := deviceGrant("valve", "valve")
-	device.Choice = &Choice{Status: lease.StatusBusy}
+	device.Choice = &presence.Choice{Status: lease.StatusBusy}
 	b.expect(core.OK, &Leave{NS: "ns", ID: "valve", Epoch: b.mustGrant(device).Epoch})
 	b.deliver(toOwner("valve", 1), 0, 0)
 	b.expect(core.OK, &Send{NS: "ns", ID: "valve", Message: messageID(2), TTL: 3_600_000})
@@ -36,7 +37,7 @@ func TestForgottenOwnerLeavesNothingBehind(t *testing.T) {
 
 	saved.flush(b.r.State)
 	loaded, err := saved.loaded()
-	if err != nil || loaded.Digest() != b.r.Digest() || loaded.owners.Len() != 0 {
+	if err != nil || loaded.Digest() != b.r.Digest() || loaded.presence.Len() != 0 {
 		t.Fatalf("the stored state still has the owner, or differs: %v", err)
 	}
 
@@ -49,7 +50,7 @@ func TestForgottenOwnerLeavesNothingBehind(t *testing.T) {
 func TestOwnerWithADeviceIsNotForgotten(t *testing.T) {
 	b := newRetiredValve(t)
 	device := deviceGrant("spare", "valve")
-	device.Choice = &Choice{Status: lease.StatusInvisible}
+	device.Choice = &presence.Choice{Status: lease.StatusInvisible}
 	b.mustGrant(device)
 
 	if holder := b.expect(core.Taken, forgetValve).Lease; holder.ID != "spare" {
@@ -82,7 +83,7 @@ func TestOwnerStaysListedUntilItsMailIsGone(t *testing.T) {
 
 	for _, left := range []int{2, 0} {
 		done := b.expect(core.OK, forgetValve).Mail
-		if listed := b.r.Presence("ns", "valve").LastSeen != 0; done.Pending != left || listed != (left > 0) {
+		if listed := b.r.Presence().Of("ns", "valve").LastSeen != 0; done.Pending != left || listed != (left > 0) {
 			t.Errorf("got %+v and listed=%v, want %d left", done, listed, left)
 		}
 	}

@@ -45,7 +45,7 @@ func TestProfileNeverGoesBack(t *testing.T) {
 			issued := rapid.Uint64Range(1, 9).Draw(rt, "ticket")
 			profile := fmt.Sprint(issued)
 			device, alive := b.r.Leases().Get("ns", id)
-			if len(b.r.Devices("ns", "ann")) == 0 {
+			if len(b.r.Presence().Devices("ns", "ann")) == 0 {
 				newest = 0
 			}
 

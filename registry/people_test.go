@@ -11,11 +11,12 @@ import (
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/policy"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 func newPeopleBench(t testing.TB) *bench { return newBenchAt(t, &SetRules{Level: core.PeopleRules}) }
 
-func choosing(l *lease.Lease, c Choice) *Patch {
+func choosing(l *lease.Lease, c presence.Choice) *Patch {
 	return &Patch{NS: "ns", ID: l.ID, Epoch: l.Epoch, Person: &PersonPatch{Choice: &c}}
 }
 
@@ -24,9 +25,9 @@ func banOf(owner, room string, until int64) *PutBan {
 }
 
 func drawPeopleCommand(t *rapid.T, s *State) Command {
-	var choice *Choice
+	var choice *presence.Choice
 	if rapid.IntRange(0, 2).Draw(t, "chooses") == 0 {
-		choice = &Choice{lease.Status(rapid.IntRange(0, 3).Draw(t, "status")), rapid.Uint32Range(0, 3).Draw(t, "age"), rapid.Uint64Range(0, 3).Draw(t, "seq")}
+		choice = &presence.Choice{Status: lease.Status(rapid.IntRange(0, 3).Draw(t, "status")), AgeMS: rapid.Uint32Range(0, 3).Draw(t, "age"), Seq: rapid.Uint64Range(0, 3).Draw(t, "seq")}
 	}
 	idle, profile := rapid.Bool().Draw(t, "idle"), rapid.SampledFrom([]string{"", `{"a":1}`}).Draw(t, "profile")
 	command := drawPresenceCommand(t, s)
@@ -51,7 +52,7 @@ func drawPeopleCommand(t *rapid.T, s *State) Command {
 // a replica that is loaded after every entry stays the same as one that never is.
 func TestStatusFollowsFromChoicesAndDevices(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		steady, loaded, followed := newPeopleBench(t), newPeopleBench(t), map[string]Presence{}
+		steady, loaded, followed := newPeopleBench(t), newPeopleBench(t), map[string]presence.Presence{}
 		saved := &disk{records: make(map[string][]byte)}
 		for range 25 {
 			s := steady.r.State
@@ -77,22 +78,22 @@ func TestStatusFollowsFromChoicesAndDevices(t *testing.T) {
 					rt.Fatalf("%+v tells followers nothing new", ev)
 				}
 				if went {
-					followed[ev.Before.Spec.Owner] = Presence{LastSeen: ev.LastSeen}
+					followed[ev.Before.Spec.Owner] = presence.Presence{LastSeen: ev.LastSeen}
 				}
 				if came || changed {
-					followed[ev.Lease.Spec.Owner] = Presence{Online: true, Status: ev.Lease.Spec.Person.Status}
+					followed[ev.Lease.Spec.Owner] = presence.Presence{Online: true, Status: ev.Lease.Spec.Person.Status}
 				}
 			}
 			for _, owner := range []string{"ann", "bob"} {
-				if got := s.Presence("ns", owner); got != followed[owner] {
+				if got := s.Presence().Of("ns", owner); got != followed[owner] {
 					rt.Fatalf("%s is %+v, and for followers %+v", owner, got, followed[owner])
 				}
 				allIdle := true
-				for _, device := range s.Devices("ns", owner) {
+				for _, device := range s.Presence().Devices("ns", owner) {
 					allIdle = allIdle && device.Spec.Person.Idle
 				}
 				for _, l := range s.List(Query{NS: "ns", Owner: owner, Limit: 100}).Leases {
-					if want := mergeStatus(lease.Status(s.owners.Find("ns", owner).Chosen()), allIdle); l.Spec.Person.Status != want {
+					if want := presence.mergeStatus(lease.Status(s.presence.Find("ns", owner).Chosen()), allIdle); l.Spec.Person.Status != want {
 						rt.Fatalf("%+v, want %v", l, want)
 					}
 				}
@@ -108,12 +109,12 @@ func TestLateChoiceLosesToALaterOne(t *testing.T) {
 		patch *Patch
 		want  lease.Status
 	}{
-		{choosing(laptop, Choice{lease.StatusBusy, 60_000, 5}), lease.StatusBusy},
-		{choosing(phone, Choice{lease.StatusOnline, 120_000, 9}), lease.StatusBusy},
-		{choosing(laptop, Choice{lease.StatusOnline, 0, 4}), lease.StatusBusy},
-		{choosing(laptop, Choice{lease.StatusAway, 90_000, 6}), lease.StatusAway},
-		{choosing(phone, Choice{lease.StatusOnline, 30_000, 1}), lease.StatusOnline},
-		{choosing(laptop, Choice{lease.StatusAway, 0, 6}), lease.StatusOnline},
+		{choosing(laptop, presence.Choice{Status: lease.StatusBusy, AgeMS: 60_000, Seq: 5}), lease.StatusBusy},
+		{choosing(phone, presence.Choice{Status: lease.StatusOnline, AgeMS: 120_000, Seq: 9}), lease.StatusBusy},
+		{choosing(laptop, presence.Choice{Status: lease.StatusOnline, AgeMS: 0, Seq: 4}), lease.StatusBusy},
+		{choosing(laptop, presence.Choice{Status: lease.StatusAway, AgeMS: 90_000, Seq: 6}), lease.StatusAway},
+		{choosing(phone, presence.Choice{Status: lease.StatusOnline, AgeMS: 30_000, Seq: 1}), lease.StatusOnline},
+		{choosing(laptop, presence.Choice{Status: lease.StatusAway, AgeMS: 0, Seq: 6}), lease.StatusOnline},
 	} {
 		if got := b.entry(step.patch).Results[0].Lease.Spec.Person.Status; got != step.want {
 			t.Errorf("step %d: %v, want %v", i, got, step.want)
@@ -126,18 +127,18 @@ func TestStatusKeepsTheOrderOfRevisions(t *testing.T) {
 	phone, laptop := b.mustGrant(deviceOf("ann", "phone")), b.mustGrant(deviceOf("ann", "laptop"))
 	b.mustGrant(childOf(laptop, "older", "room"))
 	b.mustGrant(childOf(phone, "newer", "room"))
-	b.wantEvents("updated phone, updated laptop, updated older, updated newer", choosing(phone, Choice{Status: lease.StatusBusy}))
+	b.wantEvents("updated phone, updated laptop, updated older, updated newer", choosing(phone, presence.Choice{Status: lease.StatusBusy}))
 }
 
 func TestChoiceIsForgottenWithLastSeen(t *testing.T) {
 	b := newPeopleBench(t)
-	b.r.owners.LimitSightings(1000, 1)
-	b.entry(choosing(b.mustGrant(deviceOf("ann", "a")), Choice{Status: lease.StatusBusy}), &Evict{NS: "ns", ID: "a"})
+	b.r.presence.LimitLastSeen(1000, 1)
+	b.entry(choosing(b.mustGrant(deviceOf("ann", "a")), presence.Choice{Status: lease.StatusBusy}), &Evict{NS: "ns", ID: "a"})
 	b.entry(deviceOf("bob", "b"), &Evict{NS: "ns", ID: "b"})
 	b.check()
 	b.reload()
-	if b.r.owners.Len() != 1 {
-		t.Errorf("kept %d owners", b.r.owners.Len())
+	if b.r.presence.Len() != 1 {
+		t.Errorf("kept %d owners", b.r.presence.Len())
 	}
 }
 
@@ -192,9 +193,9 @@ func TestEntryWritesABoundedNumberOfStatuses(t *testing.T) {
 	var changes []Command
 	for i := range 99 {
 		b.mustGrant(childOf(tab, fmt.Sprint(i), "room"))
-		changes = append(changes, choosing(tab, Choice{Status: lease.StatusAway + lease.Status(i%2)}))
+		changes = append(changes, choosing(tab, presence.Choice{Status: lease.StatusAway + lease.Status(i%2)}))
 	}
-	if out := b.entry(changes...); len(out.Events) > ownerSteps+100 || out.Results[98].Code != core.Busy || b.entry(changes[98]).Results[0].Code != core.OK {
+	if out := b.entry(changes...); len(out.Events) > presence.ownerSteps+100 || out.Results[98].Code != core.Busy || b.entry(changes[98]).Results[0].Code != core.OK {
 		t.Errorf("%d events, and the last change has the code %d", len(out.Events), out.Results[98].Code)
 	}
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/history"
-	"github.com/rollcall/rollcall/registry/internal/owners"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/policy"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 func newPresenceBench(t testing.TB) *bench {
@@ -94,7 +94,7 @@ func TestCascadeSurvivesALoadAndSparesAChildThatWasRegisteredAgain(t *testing.T)
 	}
 	b.entry(batch)
 	fresh := b.mustGrant(deviceOf("", "gateway"))
-	if got := b.r.Count("ns", "sensors").Leases; got != cascadeStep+2 || !b.r.NeedsEntry(0) {
+	if got := b.r.Presence().Count("ns", "sensors").Leases; got != cascadeStep+2 || !b.r.NeedsEntry(0) {
 		t.Fatalf("%d children after one step", got)
 	}
 	b.reload()
@@ -225,14 +225,14 @@ func TestOwnerIsOnlineWhileItHasADevice(t *testing.T) {
 	phone := b.wantEvents("registered phone first", deviceOf("ann", "phone"))[0].Lease
 	tab := b.wantEvents("registered tab", deviceOf("ann", "tab"))[0].Lease
 	b.wantEvents("registered m1, registered m2", childOf(phone, "m1", "lobby"), childOf(tab, "m2", "lobby"))
-	if got := b.r.Count("ns", "lobby"); got != (Count{Leases: 2, Owners: 1}) || len(b.r.Devices("ns", "ann")) != 2 {
+	if got := b.r.Presence().Count("ns", "lobby"); got != (presence.Count{Leases: 2, Owners: 1}) || len(b.r.Presence().Devices("ns", "ann")) != 2 {
 		t.Errorf("the room has %+v", got)
 	}
 	b.wantEvents("left tab, left m2", &Leave{NS: "ns", ID: "tab", Epoch: tab.Epoch})
 	left := b.wall
 	events := b.wantEvents("expired phone last, expired m1", &Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: phone.Epoch}}})
 	b.reload()
-	if got := b.r.Presence("ns", "ann"); got != (Presence{LastSeen: left}) || events[0].LastSeen != left {
+	if got := b.r.Presence().Of("ns", "ann"); got != (presence.Presence{LastSeen: left}) || events[0].LastSeen != left {
 		t.Errorf("%+v, want the time when the tab left, %d, since the phone was silent before", got, left)
 	}
 	b.wantEvents("registered pc first, replaced pc", deviceOf("ann", "pc"), deviceOf("ann", "pc"))
@@ -248,7 +248,7 @@ func TestDeviceBehindAGatewayWasLastSeenWithIt(t *testing.T) {
 	b.beat(gateway.Epoch, 1)
 	heard := b.wall
 	b.wantEvents("expired gateway, expired phone last", &Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: gateway.Epoch, Seq: 1}}})
-	if got := b.r.Presence("ns", "ann").LastSeen; got != heard {
+	if got := b.r.Presence().Of("ns", "ann").LastSeen; got != heard {
 		t.Errorf("last seen at %d, want %d", got, heard)
 	}
 }
@@ -256,11 +256,11 @@ func TestDeviceBehindAGatewayWasLastSeenWithIt(t *testing.T) {
 func TestLastSeenAndEndRecordsHaveLimitsOfTheirOwn(t *testing.T) {
 	b := newPresenceBench(t)
 	b.entry(&Serve{Term: 1, ClusterID: "c", Retention: Retention{History: history.Limits{EndMax: 3}}})
-	b.r.owners.LimitSightings(2, 4)
+	b.r.presence.LimitLastSeen(2, 4)
 	visit := func(ns, owner string) {
 		b.entry(&Grant{NS: ns, ID: owner, TTL: 1000, Spec: lease.Spec{Owner: owner}}, &Evict{NS: ns, ID: owner})
 	}
-	seen := func(ns, owner string) bool { return b.r.Presence(ns, owner).LastSeen != 0 }
+	seen := func(ns, owner string) bool { return b.r.Presence().Of(ns, owner).LastSeen != 0 }
 	visit("quiet", "ann")
 	for _, owner := range []string{"a", "b", "c"} {
 		visit("busy", owner)
@@ -273,15 +273,15 @@ func TestLastSeenAndEndRecordsHaveLimitsOfTheirOwn(t *testing.T) {
 		t.Errorf("flags have pushed out an end record, are not limited, or flap")
 	}
 	if !seen("quiet", "ann") || seen("busy", "a") || !seen("busy", "b") {
-		t.Errorf("the limit of a namespace: %d owners", b.r.owners.Len())
+		t.Errorf("the limit of a namespace: %d owners", b.r.presence.Len())
 	}
 	visit("third", "a")
 	if visit("fourth", "a"); seen("quiet", "ann") {
 		t.Error("the limit of all namespaces does not hold")
 	}
-	b.r.core.ClusterMS += owners.SightingMS - 1000
-	if b.entry(); !seen("fourth", "a") || seen("third", "a") || b.r.owners.Len() != 2 {
-		t.Errorf("after 30 days: %d owners", b.r.owners.Len())
+	b.r.core.ClusterMS += presence.LastSeenMS - 1000
+	if b.entry(); !seen("fourth", "a") || seen("third", "a") || b.r.presence.Len() != 2 {
+		t.Errorf("after 30 days: %d owners", b.r.presence.Len())
 	}
 	b.reload()
 }
@@ -388,9 +388,9 @@ func checkPresence(rt *rapid.T, s *State, online map[string]bool) {
 			rt.Fatalf("%+v does not follow %+v", l, parent)
 		}
 	}
-	if !maps.Equal(devices, online) || s.Count("ns", "") != (Count{len(all), len(online)}) || s.Count("ns", "web").Owners != len(inWeb) ||
+	if !maps.Equal(devices, online) || s.Presence().Count("ns", "") != (presence.Count{Leases: len(all), Owners: len(online)}) || s.Presence().Count("ns", "web").Owners != len(inWeb) ||
 		len(s.List(Query{NS: "ns", Owner: "ann", Limit: 100}).Leases) != anns {
-		rt.Fatalf("online by events %v, counted %+v, among %+v", online, s.Count("ns", ""), all)
+		rt.Fatalf("online by events %v, counted %+v, among %+v", online, s.Presence().Count("ns", ""), all)
 	}
 }
 

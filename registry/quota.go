@@ -32,9 +32,9 @@ func (s *State) overLeaseQuota(ns string) bool {
 	if quota == 0 {
 		return false
 	}
-	leases := s.Count(ns, "").Leases
+	leases := s.presence.Count(ns, "").Leases
 	if isHidden(ns) {
-		leases -= s.Count(ns, AnchoredService).Leases
+		leases -= s.presence.Count(ns, AnchoredService).Leases
 	}
 	return uint32(leases)+s.locks.BlockedByNamespace()[ns] >= quota
 }

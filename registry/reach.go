@@ -18,7 +18,7 @@ func (r *Replica) Reach(mono time.Duration, configured Retention, capacity uint6
 	var reach HistoryReach
 	reach.Events, reach.Ends = r.history.Reach(now, configured.History)
 
-	if seenAt, count := r.owners.OldestSighting(); count > 0 {
+	if seenAt, count := r.presence.OldestLastSeen(); count > 0 {
 		reach.LastSeen.AgeMS = now - seenAt
 		reach.LastSeen.ByBudget = history.Fills(uint64(count), uint64(r.retention.LastSeen))
 	}

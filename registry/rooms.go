@@ -12,19 +12,6 @@ import (
 // A room and a service may have the same name, but have no lease in common. The personal leases
 // of a name are the room, and tickets reach no others.
 
-// RoomCount is Count for the personal leases of a service.
-func (s *State) RoomCount(ns, room string) (c Count) {
-	if number, ok := s.leases.FindGroup(ns, room); ok {
-		c.Leases, c.Owners = s.owners.PersonalIn(number)
-	}
-	return c
-}
-
-// HasOnlyRoom reports whether all leases of a service are personal.
-func (s *State) HasOnlyRoom(ns, name string) bool {
-	return s.RoomCount(ns, name).Leases == s.Count(ns, name).Leases
-}
-
 // IsClosedToTickets reports whether an id has a lease that no ticket could have registered. Without
 // a live lease, the newest end record decides, because it has the meta and the id keeps its mail.
 func (s *State) IsClosedToTickets(ns, id string) bool {
@@ -51,7 +38,7 @@ const (
 // sender writes to the service, and reaches tickets only if the name has nothing but a room.
 func (s *State) audienceOf(ns, service, sender string) audience {
 	switch {
-	case s.core.Rules < core.RoomRules, s.HasOnlyRoom(ns, service):
+	case s.core.Rules < core.RoomRules, s.presence.HasOnlyRoom(ns, service):
 		return allLeases
 	case strings.HasPrefix(sender, mail.SenderOwner):
 		return onlyRoom

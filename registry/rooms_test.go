@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 var annsTab = ticketid.Prefix("ann") + "d"
@@ -73,23 +74,23 @@ func TestARoomAndAServiceHaveTheirOwnLimitOfRecipients(t *testing.T) {
 
 func TestRoomCountFollowsPorts(t *testing.T) {
 	b := newSharedName(t, core.RoomRules)
-	step := func(c Command, want Count) Result {
+	step := func(c Command, want presence.Count) Result {
 		t.Helper()
 		r := b.expect(core.OK, c)
-		if got := b.r.RoomCount("ns", "room"); got != want {
+		if got := b.r.Presence().RoomCount("ns", "room"); got != want {
 			t.Fatalf("after %+v: got %+v, want %+v", c, got, want)
 		}
 		return r
 	}
 
-	step(grantInRoom("plain", lease.Spec{}), Count{Leases: 2, Owners: 2})
-	step(grantInRoom("bot-2", lease.Spec{Owner: "robot", Port: 80}), Count{Leases: 2, Owners: 2})
-	epoch := step(grantInRoom("eve", lease.Spec{Owner: "eva", Port: 80}), Count{Leases: 2, Owners: 2}).Lease.Epoch
-	step(&Patch{NS: "ns", ID: "eve", Epoch: epoch, Port: new(uint16(0))}, Count{Leases: 3, Owners: 3})
-	step(&Patch{NS: "ns", ID: "eve", Epoch: epoch, Port: new(uint16(81))}, Count{Leases: 2, Owners: 2})
-	step(&Evict{NS: "ns", ID: "eve"}, Count{Leases: 2, Owners: 2})
-	step(&Evict{NS: "ns", ID: "bot"}, Count{Leases: 1, Owners: 1})
-	step(grantInRoom("bot-2", lease.Spec{Owner: "robot"}), Count{Leases: 2, Owners: 2})
+	step(grantInRoom("plain", lease.Spec{}), presence.Count{Leases: 2, Owners: 2})
+	step(grantInRoom("bot-2", lease.Spec{Owner: "robot", Port: 80}), presence.Count{Leases: 2, Owners: 2})
+	epoch := step(grantInRoom("eve", lease.Spec{Owner: "eva", Port: 80}), presence.Count{Leases: 2, Owners: 2}).Lease.Epoch
+	step(&Patch{NS: "ns", ID: "eve", Epoch: epoch, Port: new(uint16(0))}, presence.Count{Leases: 3, Owners: 3})
+	step(&Patch{NS: "ns", ID: "eve", Epoch: epoch, Port: new(uint16(81))}, presence.Count{Leases: 2, Owners: 2})
+	step(&Evict{NS: "ns", ID: "eve"}, presence.Count{Leases: 2, Owners: 2})
+	step(&Evict{NS: "ns", ID: "bot"}, presence.Count{Leases: 1, Owners: 1})
+	step(grantInRoom("bot-2", lease.Spec{Owner: "robot"}), presence.Count{Leases: 2, Owners: 2})
 }
 
 func TestAMembershipDoesNotWriteTheMetaOfItsOwnersInstance(t *testing.T) {

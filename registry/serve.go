@@ -5,7 +5,6 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/history"
-	"github.com/rollcall/rollcall/registry/internal/owners"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
@@ -117,9 +116,6 @@ func (r *reader) budget(k Retention) Retention {
 	return k
 }
 
-// MaxSightings is how many last-seen times are kept without Retention.Sightings.
-const MaxSightings = owners.MaxSightings
-
 // DefaultRetention returns the limits that hold until a Serve sets others.
 func DefaultRetention() Retention { return Retention{}.WithDefaults() }
 
@@ -142,5 +138,5 @@ func (s *State) Retention() Retention { return s.retention }
 
 // hasExcessHistory reports whether a list exceeds its limit of number or size. Each entry trims only a part.
 func (s *State) hasExcessHistory() bool {
-	return s.history.ExceedsLimits() || s.owners.HasMoreSightings(s.retention.LastSeen) || s.mail.HasTooManyIdle()
+	return s.history.ExceedsLimits() || s.presence.HasMoreLastSeen(s.retention.LastSeen) || s.mail.HasTooManyIdle()
 }

@@ -4,11 +4,11 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/internal/digest"
-	"github.com/rollcall/rollcall/registry/internal/owners"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/lock"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/policy"
+	"github.com/rollcall/rollcall/registry/presence"
 	"github.com/rollcall/rollcall/registry/tables"
 )
 
@@ -23,10 +23,10 @@ type State struct {
 	check     checkpoint // of the last Check
 	unserved  bool       // restored, and no Serve since
 
-	leases  lease.Table
-	history *history.Store
-	locks   *lock.Table
-	owners  *owners.Table
+	leases   lease.Table
+	history  *history.Store
+	locks    *lock.Table
+	presence *presence.Table
 
 	mail   *mail.Store
 	policy *policy.Store
@@ -54,10 +54,6 @@ type entryContext struct {
 	inTxn      bool  // the command is a step of a Txn, so a Leave does not come from the holder
 	begun      int   // holds that began
 	events     []history.Event
-
-	changedMembers  []member        // see memberships.markChanged
-	changedProfiles []*owners.Owner // see profiles.adopt
-	ownerSteps      int             // leases that leasesOf has visited
 
 	results []Result // memory to reuse, see Replica.Reuse
 	beats   []BeatResult
@@ -90,7 +86,7 @@ func newState() *State {
 	s.history = history.New(&s.core, s.Leases(), s.Tables())
 	s.leases.Init(&s.core, s.History())
 	s.locks = lock.New(&s.core, s.Leases())
-	s.owners = owners.New(&s.core)
+	s.presence = presence.New(&s.core, s.Leases(), leaseWriter{s})
 	s.setRetention(Retention{})
 	return s
 }

@@ -5,13 +5,14 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 func (b *bench) wantOwners(devices, people []string) {
 	b.t.Helper()
 	for isDevice, want := range map[bool][]string{true: devices, false: people} {
-		got := b.r.OwnersOfKind(OwnerQuery{NS: "ns", Online: true, Offline: true, Limit: 10}, isDevice)
-		if online, offline := b.r.CountOwners("ns", isDevice); !slices.Equal(got, want) || online+offline != len(want) {
+		got := b.r.Presence().OwnersOfKind(presence.OwnerQuery{NS: "ns", Online: true, Offline: true, Limit: 10}, isDevice)
+		if online, offline := b.r.Presence().CountOwners("ns", isDevice); !slices.Equal(got, want) || online+offline != len(want) {
 			b.t.Errorf("devices=%t: got %v, counted as %d and %d; want %v", isDevice, got, online, offline, want)
 		}
 	}

@@ -30,21 +30,21 @@ func (s *State) resolveRelations(c Grant) (*Grant, core.Code) {
 	if s.overOwnerLimit(&c) {
 		return nil, core.OverOwnerLimit
 	}
-	profiles{s}.adopt(member{c.NS, c.Spec.Service, c.Spec.Owner}, &c.Spec.Person) // before a takeover ends the lease that has the newest
+	s.presence.AdoptProfile(c.NS, c.Spec.Service, c.Spec.Owner, &c.Spec.Person) // before a takeover ends the lease that has the newest
 	return &c, core.OK
 }
 
 // indexOwner counts a lease for its owner, if it has one.
 func (s *State) indexOwner(l *lease.Live) {
 	if relations := l.Relations(); relations.Owner != "" {
-		s.owners.AddLease(s.leases.Group(l.Group).NS(), l, &relations)
+		s.presence.AddLease(s.leases.Group(l.Group).NS(), l, &relations)
 	}
 }
 
 func (s *State) unindexOwner(l *lease.Live) {
 	ties := l.Relations()
 	if ties.Owner != "" {
-		s.owners.RemoveLease(s.leases.Group(l.Group).NS(), l, &ties)
+		s.presence.RemoveLease(s.leases.Group(l.Group).NS(), l, &ties)
 	}
 }
 

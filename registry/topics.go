@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/registry/lock"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/policy"
+	"github.com/rollcall/rollcall/registry/presence"
 	"github.com/rollcall/rollcall/registry/record"
 	"github.com/rollcall/rollcall/registry/tables"
 )
@@ -74,3 +75,6 @@ func (s *State) Tables() *tables.Reader { return &s.tables.Reader }
 
 // History returns the reader of the events and the end records.
 func (s *State) History() *history.Reader { return &s.history.Reader }
+
+// Presence returns the reader of the owners and the rooms.
+func (s *State) Presence() *presence.Reader { return &s.presence.Reader }

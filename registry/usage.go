@@ -41,7 +41,7 @@ const decodedCopies = 4
 // Usage returns the footprint of the state, in constant time.
 func (s *State) Usage() Usage {
 	u := Usage{Mail: s.mail.PendingFootprint(), Tombstones: s.mail.TombstoneFootprint()}
-	u.LastSeen.Count, u.LastSeen.Footprint = s.owners.SightingFootprint()
+	u.LastSeen.Count, u.LastSeen.Footprint = s.presence.LastSeenFootprint()
 	u.Mailboxes.Count, u.Mailboxes.Footprint = s.mail.IdleFootprint()
 
 	var pinned core.Footprint
@@ -52,7 +52,7 @@ func (s *State) Usage() Usage {
 	u.Incidents = TableFootprint(endedCount, endedBytes)
 
 	u.Leases = s.leases.Footprint().Plus(
-		s.owners.PresentFootprint(),
+		s.presence.PresentFootprint(),
 		perLock.Times(s.locks.Len()),
 		pinned,
 		TableFootprint(allCount-endedCount, allBytes-endedBytes),
@@ -83,9 +83,9 @@ func (s *State) MailFootprint(cmd Command) core.Footprint {
 		return MailFootprint(cmd)
 	}
 
-	copies := len(s.owners.Find(c.NS, c.Owner).Devices)
+	copies := len(s.presence.Find(c.NS, c.Owner).Devices)
 	if c.Owner == "" {
-		copies = min(s.Count(c.NS, c.Service).Leases, mail.MaxRecipientLeases)
+		copies = min(s.presence.Count(c.NS, c.Service).Leases, mail.MaxRecipientLeases)
 	}
 	return mail.MessageFootprint(len(c.Body.Data), copies)
 }

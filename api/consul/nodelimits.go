@@ -45,7 +45,7 @@ func (s *Server) checkNodeLimits(p *nodePlan) error {
 	}
 	var allRecords, allLeases, quota int
 	s.node.View(func(r *registry.Replica, _ time.Duration) {
-		allRecords, allLeases, quota = r.Count(cfg.recordNS(), "").Leases, r.Count(cfg.Namespace, "").Leases, int(r.Policy().Quotas().Leases)
+		allRecords, allLeases, quota = r.Presence().Count(cfg.recordNS(), "").Leases, r.Presence().Count(cfg.Namespace, "").Leases, int(r.Policy().Quotas().Leases)
 	})
 	mostBytes := maxGrownBytes
 	if records > 0 {

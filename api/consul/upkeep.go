@@ -59,7 +59,7 @@ func (s *Server) awaitRecord(ctx context.Context) (found bool) {
 	ns := s.cfg.recordNS()
 	for !found && backoff.Sleep(ctx, upkeepEvery) {
 		s.node.View(func(r *registry.Replica, _ time.Duration) {
-			found = r.Count(ns, "").Leases > r.Count(ns, tiedService).Leases+r.Count(ns, registry.AnchoredService).Leases
+			found = r.Presence().Count(ns, "").Leases > r.Presence().Count(ns, tiedService).Leases+r.Presence().Count(ns, registry.AnchoredService).Leases
 		})
 	}
 	return found

@@ -42,7 +42,9 @@ func (c *cluster) registerGateway(children int) wire.Parent {
 }
 
 func countSensors(r *runningNode) (n int) {
-	r.store.View(func(replica *registry.Replica, _ time.Duration) { n = replica.Count("default", "sensors").Leases })
+	r.store.View(func(replica *registry.Replica, _ time.Duration) {
+		n = replica.Presence().Count("default", "sensors").Leases
+	})
 	return n
 }
 

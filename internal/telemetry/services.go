@@ -320,7 +320,7 @@ func (s *Services) read() (rows []serviceRow, unlisted int) {
 				if row.alive, row.all = c.alive, c.all; row.servedAt != 0 {
 					row.alive, row.all, row.seen = c.alive-c.aliveJobs, c.all-c.jobs, row.servedAt
 				} else if c.all == 0 {
-					row.devices = r.Count(row.ns, row.service).Owners
+					row.devices = r.Presence().Count(row.ns, row.service).Owners
 				}
 				unlisted -= min(c.all, 1)
 			}

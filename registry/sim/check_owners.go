@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 // ownerOracle knows who is online, and when the others were last seen.
@@ -93,26 +94,26 @@ func (o *ownerOracle) checkReads(n *node) {
 	g := &o.w.oracle
 	online := 0
 	for _, owner := range owners {
-		want := registry.Presence{LastSeen: o.lastSeen[owner]}
+		want := presence.Presence{LastSeen: o.lastSeen[owner]}
 		if o.isOnline(owner) {
-			want = registry.Presence{Online: true}
+			want = presence.Presence{Online: true}
 			online++
 		}
-		if got := n.replica.Presence(ns, owner); got != want {
+		if got := n.replica.Presence().Of(ns, owner); got != want {
 			o.w.fail("owners: %s says that %s is %+v, want %+v", n.name, owner, got, want)
 		}
-		o.checkList(n, "devices of "+owner, n.replica.Devices(ns, owner), func(l *leaseModel) bool { return g.deviceOwner(l) == owner })
+		o.checkList(n, "devices of "+owner, n.replica.Presence().Devices(ns, owner), func(l *leaseModel) bool { return g.deviceOwner(l) == owner })
 		page := n.replica.List(registry.Query{NS: ns, Owner: owner, Limit: ids})
 		o.checkList(n, "leases of "+owner, page.Leases, func(l *leaseModel) bool { return l.spec.Owner == owner })
 	}
-	o.checkCount(n, "", registry.Count{Leases: g.live, Owners: online})
+	o.checkCount(n, "", presence.Count{Leases: g.live, Owners: online})
 	for _, room := range rooms {
 		members, people := g.selectLive(func(l *leaseModel) bool { return l.spec.Service == room }), map[string]bool{}
 		for _, epoch := range members {
 			people[g.leaseOf(epoch).spec.Owner] = true
 		}
 		delete(people, "")
-		o.checkCount(n, room, registry.Count{Leases: len(members), Owners: len(people)})
+		o.checkCount(n, room, presence.Count{Leases: len(members), Owners: len(people)})
 	}
 	for _, epoch := range g.selectLive(func(l *leaseModel) bool { return l.client < devices }) {
 		o.checkList(n, "children", slices.Collect(n.replica.Leases().Children(epoch)), func(l *leaseModel) bool { return l.spec.Parent.Epoch == epoch })
@@ -130,8 +131,8 @@ func (o *ownerOracle) checkList(n *node, name string, list []lease.Lease, match 
 	}
 }
 
-func (o *ownerOracle) checkCount(n *node, service string, want registry.Count) {
-	if got := n.replica.Count(ns, service); got != want {
+func (o *ownerOracle) checkCount(n *node, service string, want presence.Count) {
+	if got := n.replica.Presence().Count(ns, service); got != want {
 		o.w.fail("owners: %s counts %+v in service %q, want %+v", n.name, got, service, want)
 	}
 }

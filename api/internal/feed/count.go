@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/history"
+	"github.com/rollcall/rollcall/registry/presence"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -44,11 +45,11 @@ type subject struct {
 	personal    bool // only the room of that name
 }
 
-func (of subject) count(replica *registry.Replica) registry.Count {
+func (of subject) count(replica *registry.Replica) presence.Count {
 	if of.personal {
-		return replica.RoomCount(of.ns, of.service)
+		return replica.Presence().RoomCount(of.ns, of.service)
 	}
-	return replica.Count(of.ns, of.service)
+	return replica.Presence().Count(of.ns, of.service)
 }
 
 // counter has the viewers of one subject.
@@ -64,12 +65,12 @@ type counter struct {
 
 // sample is a count at a revision.
 type sample struct {
-	registry.Count
+	presence.Count
 	revision   uint64
 	json, cbor func() []byte
 }
 
-func newSample(count registry.Count, revision uint64) *sample {
+func newSample(count presence.Count, revision uint64) *sample {
 	event := wire.CountEvent{Revision: revision, Type: wire.EventCount, Leases: count.Leases, Owners: count.Owners}
 	return &sample{
 		Count: count, revision: revision,
@@ -181,7 +182,7 @@ func (cs *counts) sample(some []*counter) {
 }
 
 // unknown differs from every count.
-var unknown = registry.Count{Leases: -1}
+var unknown = presence.Count{Leases: -1}
 
 // viewer is the feed of one watch of a count.
 type viewer struct {
@@ -195,7 +196,7 @@ type viewer struct {
 	// Only the reader uses the fields below.
 	first *sample        // to be sent before any other; nil once it was
 	seen  *sample        // the last value of counter.latest that was looked at
-	sent  registry.Count // the numbers that the client has after first
+	sent  presence.Count // the numbers that the client has after first
 	upTo  uint64
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/notify"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/presence"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -145,7 +145,7 @@ func ownersEvent(e *watch.Event) wire.OwnersEvent {
 		shown.Owners = append(shown.Owners, wire.Presence{Owner: e.Before.Spec.Owner, LastSeen: wire.Time(e.LastSeen)})
 	}
 	if e.Online {
-		shown.Owners = append(shown.Owners, render.Presence(e.Lease.Spec.Owner, registry.Presence{Online: true, Status: e.Lease.Spec.Person.Status}))
+		shown.Owners = append(shown.Owners, render.Presence(e.Lease.Spec.Owner, presence.Presence{Online: true, Status: e.Lease.Spec.Person.Status}))
 	}
 	return shown
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 func (w *world) description(kind, name string) wire.Description {
@@ -21,7 +22,7 @@ func TestInvisiblePersonIsOnlineOnlyInTheRoom(t *testing.T) {
 	w.play("tab t0 bob; leave t0") // unlike ann, he was seen
 	for tab, owner := range map[string]string{"t1": "ann", "t2": "bob"} {
 		grant := w.command("tab", tab, owner, "").(*registry.Grant)
-		grant.Choice = &registry.Choice{Status: lease.StatusInvisible}
+		grant.Choice = &presence.Choice{Status: lease.StatusInvisible}
 		w.apply(grant)
 	}
 	w.play("join m1 lobby t1; join m2 lobby t2")

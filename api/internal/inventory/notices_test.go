@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 const (
@@ -103,7 +104,7 @@ func TestNoticeStaysWithThoseWhoMaySeeIt(t *testing.T) {
 	w := newWorld(t)
 	w.play("device valve; leave valve") // it was seen, and so is listed
 	hidden := w.command("device", "valve", "", "").(*registry.Grant)
-	hidden.Choice = &registry.Choice{Status: lease.StatusInvisible}
+	hidden.Choice = &presence.Choice{Status: lease.StatusInvisible}
 	w.apply(hidden)
 	w.play("serve a web; critical valve")
 

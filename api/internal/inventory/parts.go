@@ -109,10 +109,10 @@ func (n *namespace) addPartNames(r *registry.Replica, k key, p *partNames) {
 		}
 
 	case thing.Room:
-		p.names = r.PeopleIn(n.name, k.name)
+		p.names = r.Presence().PeopleIn(n.name, k.name)
 
 	case thing.Person, thing.Device:
-		if !r.Presence(n.name, k.name).Online { // an invisible one must look offline
+		if !r.Presence().Of(n.name, k.name).Online { // an invisible one must look offline
 			return
 		}
 		for _, l := range r.List(registry.Query{NS: n.name, Owner: k.name, Limit: wire.MaxLimit}).Leases {

@@ -9,14 +9,15 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 // This file has the things of presence: people, devices and rooms.
 
 func ownerKeys(devices bool) func(*registry.Replica, string, string, *Query) ([]string, string) {
 	return func(r *registry.Replica, ns, after string, q *Query) (keys []string, next string) {
-		selected := registry.OwnerQuery{NS: ns, After: after, Online: q.wantsState(thing.Online), Offline: q.wantsState(thing.Offline), Limit: stepSize}
-		if keys = r.OwnersOfKind(selected, devices); len(keys) == stepSize {
+		selected := presence.OwnerQuery{NS: ns, After: after, Online: q.wantsState(thing.Online), Offline: q.wantsState(thing.Offline), Limit: stepSize}
+		if keys = r.Presence().OwnersOfKind(selected, devices); len(keys) == stepSize {
 			next = keys[stepSize-1]
 		}
 		return keys, next
@@ -25,7 +26,7 @@ func ownerKeys(devices bool) func(*registry.Replica, string, string, *Query) ([]
 
 // ofOwner returns a person or a device.
 func ofOwner(r *registry.Replica, ns, name string) (wire.Thing, bool) {
-	o, known := r.OwnerTraits(ns, name)
+	o, known := r.Presence().OwnerTraits(ns, name)
 	t := wire.Thing{NS: ns, ThingRef: wire.ThingRef{Kind: thing.Person, Name: name, State: thing.Offline}, Since: wire.Time(o.LastSeen)}
 	if o.Online {
 		t.State, t.Since, t.Label = thing.Online, wire.Time(o.Oldest.GrantedAt), nameInProfile(o.Oldest.Spec.Person.Profile)
@@ -72,7 +73,7 @@ func roomKeys(r *registry.Replica, ns, after string, _ *Query) (keys []string, n
 		if services[i].Owners == 0 {
 			continue
 		}
-		if people, _ := r.Room(ns, services[i].Service); people > 0 {
+		if people, _ := r.Presence().Room(ns, services[i].Service); people > 0 {
 			keys = append(keys, services[i].Service)
 		}
 	}
@@ -84,7 +85,7 @@ func roomKeys(r *registry.Replica, ns, after string, _ *Query) (keys []string, n
 }
 
 func findRoom(r *registry.Replica, ns, name string) (wire.Thing, bool) {
-	people, since := r.Room(ns, name)
+	people, since := r.Presence().Room(ns, name)
 	if people == 0 {
 		return wire.Thing{}, false
 	}

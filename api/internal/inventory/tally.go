@@ -75,7 +75,7 @@ func (n *namespace) countUnlisted() {
 
 	n.read(func(r *registry.Replica) {
 		for _, kind := range [...]string{thing.Device, thing.Person} {
-			online, offline := r.CountOwners(n.name, kind == thing.Device)
+			online, offline := r.Presence().CountOwners(n.name, kind == thing.Device)
 			n.counts.addCalm(kind, thing.Online, online)
 			n.counts.addCalm(kind, thing.Offline, offline)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 // madeIDs is the UUID namespace of ids that follow from an Idempotency-Key.
@@ -155,7 +156,7 @@ func (s *Service) UpdateLease(ctx context.Context, who access.Caller, from netip
 	}
 	shown := Updated{Lease: render.Lease(result.Lease, result.RemainingMS, s.RTTs.Of(result.Lease.Epoch))}
 	if patch.Person != nil && patch.Person.Written != nil {
-		shown.WrittenMS = registry.WrittenAt(result.Lease)
+		shown.WrittenMS = presence.WrittenAt(result.Lease)
 	}
 	s.Node.View(func(replica *registry.Replica, mono time.Duration) {
 		shown.Flapping = replica.History().Flapping(ns, id, replica.ClusterNow(mono))

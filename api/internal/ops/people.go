@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 // admitPerson checks the parts of a registration that only a lease with an owner may have.
@@ -45,8 +46,8 @@ func (s *Service) admitProfile(who access.Caller, c *registry.Grant) error {
 
 	var leases int
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
-		if r.HasOlderProfile(c.NS, c.Spec.Owner, person) {
-			leases = r.OwnerLeases(c.NS, c.Spec.Owner)
+		if r.Presence().HasOlderProfile(c.NS, c.Spec.Owner, person) {
+			leases = r.Presence().OwnerLeases(c.NS, c.Spec.Owner)
 		}
 	})
 	if leases == 0 {
@@ -81,7 +82,7 @@ func (s *Service) admitStatus(who access.Caller) error {
 	}
 
 	var leases int
-	s.Node.View(func(r *registry.Replica, _ time.Duration) { leases = r.OwnerLeases(t.NS, t.Owner) })
+	s.Node.View(func(r *registry.Replica, _ time.Duration) { leases = r.Presence().OwnerLeases(t.NS, t.Owner) })
 	return s.Access.ChargeEvents(who, leases)
 }
 
@@ -98,8 +99,8 @@ func (s *Service) lacksOwner(ctx context.Context, ns, id string, epoch uint64) (
 	return lacks, err
 }
 
-func (s *Service) presenceOf(ns, owner string) (p registry.Presence) {
-	s.Node.View(func(r *registry.Replica, _ time.Duration) { p = r.Presence(ns, owner) })
+func (s *Service) presenceOf(ns, owner string) (p presence.Presence) {
+	s.Node.View(func(r *registry.Replica, _ time.Duration) { p = r.Presence().Of(ns, owner) })
 	return p
 }
 

@@ -120,7 +120,7 @@ func (s *Service) replacedBy(epoch uint64, c *registry.Grant) (replaced uint64) 
 func (s *Service) Lookup(ns string, asked wire.Lookup, replica *registry.Replica, mono time.Duration) wire.Found {
 	found := wire.Found{Owners: make([]wire.Presence, len(asked.Owners)), Leases: []wire.Lease{}, Revision: replica.Revision()}
 	for i, owner := range asked.Owners {
-		found.Owners[i] = render.Presence(owner, replica.Presence(ns, owner))
+		found.Owners[i] = render.Presence(owner, replica.Presence().Of(ns, owner))
 	}
 	shown := make(map[string]bool) // else a short request could ask for one large lease a thousand times
 	for _, id := range asked.IDs {

@@ -55,7 +55,7 @@ func (s *Service) admitRoomMessage(ctx context.Context, who access.Caller, ns, r
 	}
 
 	var isSafe bool
-	s.Node.View(func(r *registry.Replica, _ time.Duration) { isSafe = r.HasOnlyRoom(ns, room) })
+	s.Node.View(func(r *registry.Replica, _ time.Duration) { isSafe = r.Presence().HasOnlyRoom(ns, room) })
 	if isSafe {
 		return nil
 	}
@@ -149,7 +149,7 @@ func (s *Service) LapsedMemberships(who access.Caller, epochs ...uint64) (leaves
 				continue
 			}
 			l, _ := r.Leases().Get(ns, id)
-			events = r.OwnerLeases(ns, l.Spec.Owner)
+			events = r.Presence().OwnerLeases(ns, l.Spec.Owner)
 			check(&l)
 			for child := range r.Leases().Children(epoch) {
 				check(&child)

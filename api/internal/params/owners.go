@@ -4,7 +4,7 @@ import (
 	"strconv"
 
 	"github.com/rollcall/rollcall/api/internal/problem"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 // OwnerPrefix selects owners by the start of their names. Unlike Prefix, it may contain spaces.
@@ -18,9 +18,9 @@ func isOwnerPrefix(text string) string {
 }
 
 // Owners returns the filters of a list of owners, and their canonical form.
-func (q *Query) Owners(ns string) (registry.OwnerQuery, ListKey) {
+func (q *Query) Owners(ns string) (presence.OwnerQuery, ListKey) {
 	all := len(q.Values[State]) == 0
-	list := registry.OwnerQuery{NS: ns, Prefix: q.Text(OwnerPrefix, isOwnerPrefix), Online: all, Offline: all}
+	list := presence.OwnerQuery{NS: ns, Prefix: q.Text(OwnerPrefix, isOwnerPrefix), Online: all, Offline: all}
 	for _, state := range q.Values[State] {
 		switch state {
 		case "online":

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/policy"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 // Names of members and parameters.
@@ -54,7 +55,7 @@ func (f *Members) person() *registry.PersonPatch {
 	return new(p)
 }
 
-func (f *Members) choice() *registry.Choice {
+func (f *Members) choice() *presence.Choice {
 	name, _ := f.Text("status", IsAnything)
 	status, known := lease.ParseStatus(name)
 	if !known {
@@ -62,17 +63,17 @@ func (f *Members) choice() *registry.Choice {
 	}
 	age, _ := f.integer("age_ms", 0, wire.Unknown)
 	seq, _ := f.integer("seq", 0, wire.Unknown)
-	return &registry.Choice{Status: status, AgeMS: uint32(min(age, math.MaxUint32)), Seq: seq}
+	return &presence.Choice{Status: status, AgeMS: uint32(min(age, math.MaxUint32)), Seq: seq}
 }
 
-func (f *Members) written() *registry.Written {
+func (f *Members) written() *presence.Written {
 	seq, given := f.integer("seq", 1, wire.Unknown)
 	f.Require("seq", given)
-	return &registry.Written{Seq: seq, Keys: append(f.writtenKeys("at_ms", 1), f.writtenKeys("age_ms", -1)...)}
+	return &presence.Written{Seq: seq, Keys: append(f.writtenKeys("at_ms", 1), f.writtenKeys("age_ms", -1)...)}
 }
 
 // writtenKeys takes an object with milliseconds by key, which it multiplies by sign.
-func (f *Members) writtenKeys(name string, sign int64) (keys []registry.WrittenKey) {
+func (f *Members) writtenKeys(name string, sign int64) (keys []presence.WrittenKey) {
 	v, _ := f.TakeKind(name, codec.Object)
 	for _, m := range v.Members {
 		ms, valid := m.Value.Integer()
@@ -80,7 +81,7 @@ func (f *Members) writtenKeys(name string, sign int64) (keys []registry.WrittenK
 			f.Fail(name, "want at most %d keys of the meta, each with a number of milliseconds", wire.MaxMetaPairs)
 			return nil
 		}
-		keys = append(keys, registry.WrittenKey{Key: m.Name, MS: sign * int64(ms)})
+		keys = append(keys, presence.WrittenKey{Key: m.Name, MS: sign * int64(ms)})
 	}
 	return keys
 }

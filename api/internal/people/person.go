@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/internal/render"
-	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 // flagPrefix begins the tag that makes a lease a flag instead of a membership.
@@ -47,7 +47,7 @@ func merge(leases []lease.Lease) *person {
 		return nil
 	}
 	slices.Sort(p.flags)
-	p.flags, p.meta = slices.Compact(p.flags), registry.MergeMeta(memberships)
+	p.flags, p.meta = slices.Compact(p.flags), presence.MergeMeta(memberships)
 	slices.SortFunc(memberships, func(a, b lease.Lease) int { return cmp.Compare(a.Revision, b.Revision) })
 	for i := range memberships {
 		spec := &memberships[i].Spec

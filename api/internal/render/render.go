@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/policy"
+	"github.com/rollcall/rollcall/registry/presence"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -96,7 +97,7 @@ func parent(spec *lease.Spec) *wire.Parent {
 }
 
 // Presence returns the presence of an owner for clients.
-func Presence(owner string, p registry.Presence) wire.Presence {
+func Presence(owner string, p presence.Presence) wire.Presence {
 	return wire.Presence{Owner: owner, Online: p.Online, LastSeen: wire.Time(p.LastSeen), Status: Status(p.Status, false)}
 }
 

@@ -23,8 +23,8 @@ func (s *Lists) GetOwners(_ context.Context, r *exchange.Request) (exchange.Resp
 	page, countsMail := wire.OwnersPage{Owners: []wire.ListedOwner{}}, r.Caller.CountsAllMail()
 	q.After, q.Limit = p.from.After, p.limit+1
 	r.View(func(replica *registry.Replica, _ time.Duration) {
-		for _, name := range replica.Owners(q) {
-			row := wire.ListedOwner{Presence: render.Presence(name, replica.Presence(r.NS, name)), MailHidden: !countsMail}
+		for _, name := range replica.Presence().Owners(q) {
+			row := wire.ListedOwner{Presence: render.Presence(name, replica.Presence().Of(r.NS, name)), MailHidden: !countsMail}
 			if countsMail {
 				row.Waiting = replica.Mail().Waiting(r.NS, name)
 			}
@@ -44,14 +44,14 @@ func (s *Lists) GetOwner(_ context.Context, r *exchange.Request) (exchange.Respo
 	}
 	owner := wire.Owner{NS: r.NS, Devices: []wire.Lease{}}
 	r.View(func(replica *registry.Replica, mono time.Duration) {
-		owner.Presence, owner.Revision = render.Presence(r.ID, replica.Presence(r.NS, r.ID)), replica.Revision()
+		owner.Presence, owner.Revision = render.Presence(r.ID, replica.Presence().Of(r.NS, r.ID)), replica.Revision()
 		if !r.Caller.SeesDevices(r.ID) {
 			return
 		}
 		if r.Caller.CountsAllMail() {
 			owner.Waiting = replica.Mail().Waiting(r.NS, r.ID)
 		}
-		for _, device := range replica.Devices(r.NS, r.ID) {
+		for _, device := range replica.Presence().Devices(r.NS, r.ID) {
 			if r.Caller.SeesLease(&device) {
 				owner.Devices = append(owner.Devices, s.ShowLive(&device, replica, mono))
 			}

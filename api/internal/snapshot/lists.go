@@ -72,7 +72,7 @@ func (s *Reader) nextOfLookup(sn *Snapshot) (*Part, error) {
 func lookUpOwners(replica *registry.Replica, f *watch.Filter) wire.OwnersEvent {
 	owners := make([]wire.Presence, len(f.Owners))
 	for i, name := range f.Owners {
-		owners[i] = render.Presence(name, replica.Presence(f.NS, name))
+		owners[i] = render.Presence(name, replica.Presence().Of(f.NS, name))
 	}
 	return wire.OwnersEvent{Revision: replica.Revision(), Type: wire.EventOwners, Owners: owners, Snapshot: true}
 }

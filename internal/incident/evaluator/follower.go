@@ -289,7 +289,7 @@ func (f *follower) isDevice(ns, id string) (owned bool) {
 			owned = spec.Owner != ""
 			return
 		}
-		owner, _ := r.OwnerTraits(ns, id)
+		owner, _ := r.Presence().OwnerTraits(ns, id)
 		owned = owner.IsDevice
 	})
 	return owned

@@ -100,7 +100,7 @@ func newMailbox(r *registry.Replica, n name) *mailbox {
 	b := &mailbox{name: n, reader: incident.NewMember(n.id, spec.Service, spec.Parent.ID, spec.Tags), isKnown: known, isDevice: spec.Owner == n.id}
 
 	if !known {
-		owner, _ := r.OwnerTraits(n.ns, n.id)
+		owner, _ := r.Presence().OwnerTraits(n.ns, n.id)
 		b.isDevice = owner.IsDevice
 	}
 	return b

@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/history"
+	"github.com/rollcall/rollcall/registry/presence"
 )
 
 // The history is a few lists: events, three lists of end records, last-seen times and empty mailboxes.
@@ -98,7 +99,7 @@ func (h historyLimits) retention(configured, present registry.Retention, rules u
 		return want
 	}
 	want.History.EndBytes = adjust(0, ampleBytes, present.History.EndBytes, h.endBytes)
-	want.LastSeen = adjust(0, registry.MaxSightings, present.LastSeen, h.sightings)
+	want.LastSeen = adjust(0, presence.MaxLastSeen, present.LastSeen, h.sightings)
 	return want
 }
 

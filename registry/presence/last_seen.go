@@ -1,16 +1,21 @@
-package owners
+package presence
 
 import (
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/internal/ordered"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // The limits of sightings. They are part of the rules. The oldest sighting gives way.
 const (
-	SightingMS            = 30 * 24 * 60 * 60 * 1000 // cluster time
+	LastSeenMS            = 30 * 24 * 60 * 60 * 1000 // cluster time
 	maxNamespaceSightings = 1_000_000
-	MaxSightings          = 4_000_000
+	MaxLastSeen           = 4_000_000
 )
+
+// forgetAtOnce is how many last-seen times one entry drops at most. It is part of the rules.
+const forgetAtOnce = 1000
 
 // lastSeen is a sighting: it says when an owner was last heard from, as of the last end of one of its devices.
 type lastSeen struct {
@@ -31,8 +36,8 @@ func newSightingOrder() ordered.Set[*Owner] {
 	return ordered.New(32, func(a, b *Owner) bool { return a.seen.revision < b.seen.revision })
 }
 
-// LimitSightings replaces the limits of one namespace and of all. It is for tests.
-func (t *Table) LimitSightings(inNamespace, all int) {
+// LimitLastSeen replaces the limits of one namespace and of all. It is for tests.
+func (t *Table) LimitLastSeen(inNamespace, all int) {
 	t.sightings.maxInNamespace, t.sightings.max = inNamespace, all
 }
 
@@ -71,21 +76,21 @@ func (t *Table) sight(o *Owner, wall int64, isDevice bool) {
 	}
 }
 
-// ForgetSightings drops the sightings that are too old or exceed a limit, but at most that many.
+// forgetLastSeen drops the sightings that are too old or exceed a limit, but at most forgetAtOnce.
 // The limit 0 is none.
-func (t *Table) ForgetSightings(most int, limit uint32) {
-	for range most {
+func (t *Table) forgetLastSeen(limit uint32) {
+	for range forgetAtOnce {
 		o, some := t.sightings.all.Min()
-		if !some || t.core.ClusterMS-o.seen.cluster <= SightingMS && !t.HasMoreSightings(limit) {
+		if !some || t.core.ClusterMS-o.seen.cluster <= LastSeenMS && !t.HasMoreLastSeen(limit) {
 			return
 		}
 		t.forgetOldest(t.sightings.all)
 	}
 }
 
-// HasMoreSightings reports whether the sightings exceed a limit. The limit 0 is none.
-func (t *Table) HasMoreSightings(limit uint32) bool {
-	return limit != 0 && t.sightings.all.Len() > int(limit)
+// HasMoreLastSeen reports whether the sightings exceed a limit. The limit 0 is none.
+func (r *Reader) HasMoreLastSeen(limit uint32) bool {
+	return limit != 0 && r.sightings.all.Len() > int(limit)
 }
 
 func (t *Table) forgetOldest(of ordered.Set[*Owner]) {
@@ -127,11 +132,25 @@ func (t *Table) setSighting(o *Owner, to lastSeen) {
 	t.relist(o)
 }
 
-// OldestSighting returns the cluster time of the oldest sighting, and the number of all.
-func (t *Table) OldestSighting() (at uint64, count int) {
-	o, some := t.sightings.all.Min()
+// OldestLastSeen returns the cluster time of the oldest sighting, and the number of all.
+func (r *Reader) OldestLastSeen() (at uint64, count int) {
+	o, some := r.sightings.all.Min()
 	if !some {
 		return 0, 0
 	}
-	return o.seen.cluster, t.sightings.all.Len()
+	return o.seen.cluster, r.sightings.all.Len()
+}
+
+// NoteLastSeen records that a device is ending, or turning invisible, with the current revision. One that
+// expires was last heard from at its last renewal, which may be before another device of the owner left.
+func (t *Table) NoteLastSeen(device *lease.Lease, cause lease.Cause) {
+	o, isOwn := t.Find(device.NS, device.Spec.Owner), device.ID == device.Spec.Owner && t.core.Rules >= core.DeviceRules
+	switch {
+	case device.Spec.Person.Status == lease.StatusInvisible:
+		t.SightInvisible(o, isOwn)
+	case cause == lease.CauseExpired:
+		t.Sight(o, device.RenewedAt, isOwn)
+	default:
+		t.Sight(o, t.core.Wall, isOwn)
+	}
 }

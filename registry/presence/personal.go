@@ -1,4 +1,4 @@
-package owners
+package presence
 
 import "github.com/rollcall/rollcall/registry/lease"
 
@@ -9,8 +9,8 @@ type personalTally struct {
 }
 
 // PersonalIn returns how many personal leases a group has, and how many distinct owners they have.
-func (t *Table) PersonalIn(number uint32) (count, owners int) {
-	tally := t.group(number).personal
+func (r *Reader) PersonalIn(number uint32) (count, owners int) {
+	tally := r.group(number).personal
 	return tally.leases, tally.owners
 }
 

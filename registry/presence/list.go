@@ -1,4 +1,4 @@
-package owners
+package presence
 
 import (
 	"strings"
@@ -38,8 +38,8 @@ type listOf struct {
 }
 
 // Listed returns how many devices or people of a namespace are online, or offline.
-func (t *Table) Listed(ns string, devices, online bool) int {
-	return t.listed[listOf{ns, listingOf(devices, online)}]
+func (r *Reader) Listed(ns string, devices, online bool) int {
+	return r.listed[listOf{ns, listingOf(devices, online)}]
 }
 
 func newNameOrder() ordered.Set[*Owner] {
@@ -81,8 +81,8 @@ func (t *Table) relist(o *Owner) {
 
 // Names returns, in order, up to limit online or offline devices or people of a namespace whose names have a
 // prefix and come after a name.
-func (t *Table) Names(ns, prefix, after string, devices, online bool, limit int) (names []string) {
-	t.lists[listingOf(devices, online)].AscendGreaterOrEqual(&Owner{ns: ns, name: max(prefix, after+"\x00")}, func(o *Owner) bool {
+func (r *Reader) Names(ns, prefix, after string, devices, online bool, limit int) (names []string) {
+	r.lists[listingOf(devices, online)].AscendGreaterOrEqual(&Owner{ns: ns, name: max(prefix, after+"\x00")}, func(o *Owner) bool {
 		if len(names) >= limit || o.ns != ns || !strings.HasPrefix(o.name, prefix) {
 			return false
 		}

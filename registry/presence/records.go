@@ -1,4 +1,4 @@
-package owners
+package presence
 
 import (
 	"encoding/binary"

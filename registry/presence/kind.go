@@ -1,4 +1,4 @@
-package owners
+package presence
 
 import "github.com/rollcall/rollcall/registry/lease"
 
@@ -65,28 +65,28 @@ func (t *Table) leaveGroup(o *Owner, l *lease.Live, ties *lease.Relations) {
 	}
 }
 
-func (t *Table) group(number uint32) group {
-	if int(number) >= len(t.groups) {
+func (r *Reader) group(number uint32) group {
+	if int(number) >= len(r.groups) {
 		return group{}
 	}
-	return t.groups[number]
+	return r.groups[number]
 }
 
 // InGroup returns how many distinct owners the leases of a group have.
-func (t *Table) InGroup(number uint32) int { return len(t.group(number).leases) }
+func (r *Reader) InGroup(number uint32) int { return len(r.group(number).leases) }
 
 // LeasesIn returns how many leases an owner has in a group.
 func (t *Table) LeasesIn(number uint32, o *Owner) int { return int(t.group(number).leases[o]) }
 
-// Room returns how many owners of a group are in it as in a room, and since when it has had an owner.
-func (t *Table) Room(number uint32) (people int, since int64) {
-	g := t.group(number)
+// groupRoom returns how many owners of a group are in it as in a room, and since when it has had an owner.
+func (r *Reader) groupRoom(number uint32) (people int, since int64) {
+	g := r.group(number)
 	return len(g.leases) - g.devices, g.since
 }
 
-// PeopleIn returns the names of the owners that Room counts.
-func (t *Table) PeopleIn(number uint32) (names []string) {
-	for o := range t.group(number).leases {
+// peopleInGroup returns the names of the owners that Room counts.
+func (r *Reader) peopleInGroup(number uint32) (names []string) {
+	for o := range r.group(number).leases {
 		if o.ownGroup != number+1 {
 			names = append(names, o.name)
 		}

@@ -1,4 +1,4 @@
-package registry
+package presence
 
 import (
 	"cmp"
@@ -23,7 +23,8 @@ type WrittenKey struct {
 	MS  int64 // Unix milliseconds if positive, else relative to the time of the entry
 }
 
-func (w *Written) append(dst []byte) []byte {
+// Append appends w, or nothing if it is nil.
+func (w *Written) Append(dst []byte) []byte {
 	if w == nil {
 		return dst
 	}
@@ -34,9 +35,10 @@ func (w *Written) append(dst []byte) []byte {
 	return dst
 }
 
-func (r *reader) written() *Written {
+// ReadWritten reads what Written.Append has appended.
+func ReadWritten(r *record.Reader) *Written {
 	key := func() WrittenKey { return WrittenKey{Key: r.Text(), MS: r.Varint()} }
-	return &Written{Seq: r.Uvarint(), Keys: record.ReadList(&r.Reader, 2, key)}
+	return &Written{Seq: r.Uvarint(), Keys: record.ReadList(r, 2, key)}
 }
 
 // timeOf returns when a key was written, which is never after now, and whether an earlier lease had it. w may be nil.

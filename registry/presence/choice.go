@@ -1,14 +1,10 @@
-package owners
+package presence
 
-import "github.com/rollcall/rollcall/registry/internal/digest"
-
-// Choice is a registry.Choice and the id of the device on which it was made.
-type Choice struct {
-	Device string
-	Status uint8
-	AgeMS  uint32
-	Seq    uint64
-}
+import (
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/record"
+)
 
 // choice is an owner's latest Choice, or zero. It is kept as long as the owner has a lease or a sighting.
 type choice struct {
@@ -34,9 +30,13 @@ func (o *Owner) digestChoice() uint64 {
 	return digest.MixString(digest.MixString(digest.MixString(0, o.ns), o.name), string(o.choice.record()))
 }
 
-// Choose stores a choice, unless the owner has made a later one.
-func (t *Table) Choose(o *Owner, c Choice) {
-	last, next := o.choice, choice{c.Status, t.core.Wall - int64(c.AgeMS), chooser{digest.MixString(0, c.Device), c.Seq}, o.choice.by}
+// Choose stores a choice that was made on a device, unless the owner has made a later one. c may be nil.
+func (t *Table) Choose(o *Owner, device string, c *Choice) {
+	if c == nil {
+		return
+	}
+
+	last, next := o.choice, choice{uint8(c.Status), t.core.Wall - int64(c.AgeMS), chooser{digest.MixString(0, device), c.Seq}, o.choice.by}
 	stale := next.wall < last.wall && last.wall <= t.core.Wall // else last comes from a clock that was wrong
 	if next.by.device == last.by.device {
 		stale, next.before = false, last.before
@@ -54,4 +54,24 @@ func (t *Table) changeChoice(o *Owner, to choice) {
 	t.core.Sum -= o.digestChoice()
 	o.choice = to
 	t.core.Sum += o.digestChoice()
+}
+
+// Choice is a status that a person has chosen on a device. It may arrive late, or twice.
+type Choice struct {
+	Status lease.Status
+	AgeMS  uint32 // orders it among the choices of other devices
+	Seq    uint64 // orders it among those of its own device, unless it is 0
+}
+
+// ChoiceSize bounds the length of an encoded Choice.
+const ChoiceSize = 16
+
+// Append appends the encoded choice.
+func (c *Choice) Append(dst []byte) []byte {
+	return record.AppendUvarints(append(dst, byte(c.Status)), uint64(c.AgeMS), c.Seq)
+}
+
+// ReadChoice reads what Choice.Append has appended.
+func ReadChoice(r *record.Reader) *Choice {
+	return &Choice{lease.Status(r.Byte()), r.Uvarint32(), r.Uvarint()}
 }

@@ -1,10 +1,11 @@
-// Package owners keeps the people who own leases: their devices, when they were last seen, and the
-// status that they have chosen.
+// Package presence keeps the owners of leases: their devices, their rooms, when they were last seen, and
+// the status that they have chosen. It also keeps the status, the profile and the meta of one person
+// alike on all leases of that person, through a [LeaseWriter].
 //
-// An owner exists while it has a live lease or a sighting. Its leases and devices follow from the lease
-// table, and are added again after a load. The [Table] keeps sightings and choices in the digest and in
-// the persisted state. Methods that only read may run concurrently.
-package owners
+// An owner exists while it has a live lease or a last-seen time. Its leases and devices follow from the
+// lease table, and are added again after a load. The [Table] keeps last-seen times and choices in the
+// digest and in the state DB. Other packages get a [Reader].
+package presence
 
 import (
 	"slices"
@@ -32,40 +33,81 @@ type Owner struct {
 
 type identity struct{ ns, name string }
 
-// Table holds the owners of all namespaces.
-type Table struct {
+// Reader reads the owners of a Table. Its methods may run concurrently.
+type Reader struct {
 	core      *core.State
+	leases    *lease.Reader
 	byName    map[identity]*Owner
 	groups    []group        // by the number of a group of leases
 	online    map[string]int // by namespace: owners with a device
 	sightings sightings
 	lists     [listings]ordered.Set[*Owner] // by namespace and name
 	listed    map[listOf]int                // the sizes of those lists in each namespace
-	unsettled []*Owner
-	present   int // owners with leases
+	present   int                           // owners with leases
+}
+
+// Table holds the owners of all namespaces.
+type Table struct {
+	Reader
+	writer LeaseWriter
+	entry  entryWork
 
 	unflushedSightings, unflushedChoices record.Changes
 }
 
+// LeaseWriter changes live leases, and emits an event for each change.
+type LeaseWriter interface {
+	// Update replaces a lease by a changed copy, with the current revision.
+	Update(before *lease.Lease, after lease.Lease)
+	// SetProfile changes the profile of a lease as its holder would, with a revision of its own.
+	SetProfile(ns, id string, epoch uint64, to lease.Person)
+}
+
+// entryWork is what the commands of the current entry leave to EndEntry.
+type entryWork struct {
+	unsettled       []*Owner // whose status may have to change, possibly more than once
+	changedMembers  []member // see MarkChanged
+	changedProfiles []*Owner // see AdoptProfile
+	steps           int      // leases that LeasesOf has visited
+}
+
+// EndEntry makes the leases of each changed owner agree on profile, meta and status. Then it drops some
+// of the last-seen times that are too old, or exceed a limit. The limit 0 is none.
+func (t *Table) EndEntry(maxLastSeen uint32) {
+	t.spreadProfiles()
+	t.resyncMembers()
+	t.settleStatuses()
+	t.forgetLastSeen(maxLastSeen)
+}
+
 // New returns an empty table.
-func New(shared *core.State) *Table {
-	return &Table{
-		core: shared, byName: make(map[identity]*Owner), online: make(map[string]int),
-		sightings: sightings{newSightingOrder(), make(map[string]ordered.Set[*Owner]), maxNamespaceSightings, MaxSightings},
-		lists:     [listings]ordered.Set[*Owner]{nil, newNameOrder(), newNameOrder(), newNameOrder(), newNameOrder()},
-		listed:    make(map[listOf]int),
+func New(shared *core.State, leases *lease.Reader, writer LeaseWriter) *Table {
+	r := Reader{
+		core:   shared,
+		leases: leases,
+		byName: make(map[identity]*Owner),
+		online: make(map[string]int),
+		sightings: sightings{
+			all:            newSightingOrder(),
+			byNamespace:    make(map[string]ordered.Set[*Owner]),
+			maxInNamespace: maxNamespaceSightings,
+			max:            MaxLastSeen,
+		},
+		lists:  [listings]ordered.Set[*Owner]{nil, newNameOrder(), newNameOrder(), newNameOrder(), newNameOrder()},
+		listed: make(map[listOf]int),
 	}
+	return &Table{Reader: r, writer: writer}
 }
 
 // nobody stands for an unknown owner. It is never changed.
 var nobody = new(Owner)
 
 // Len returns the number of owners.
-func (t *Table) Len() int { return len(t.byName) }
+func (r *Reader) Len() int { return len(r.byName) }
 
 // Find returns an owner. For an unknown one it returns a zero Owner, which is only for reading.
-func (t *Table) Find(ns, name string) *Owner {
-	if o := t.byName[identity{ns, name}]; o != nil {
+func (r *Reader) Find(ns, name string) *Owner {
+	if o := r.byName[identity{ns, name}]; o != nil {
 		return o
 	}
 	return nobody
@@ -89,7 +131,7 @@ func (t *Table) dropIfUnused(o *Owner) {
 }
 
 // Online returns how many owners of a namespace have a device.
-func (t *Table) Online(ns string) int { return t.online[ns] }
+func (r *Reader) Online(ns string) int { return r.online[ns] }
 
 // AddLease counts a lease of a namespace whose ties have an owner.
 func (t *Table) AddLease(ns string, l *lease.Live, ties *lease.Relations) {
@@ -121,7 +163,7 @@ func (t *Table) RemoveLease(ns string, l *lease.Live, ties *lease.Relations) {
 		if o.Devices = slices.Delete(o.Devices, i, i+1); len(o.Devices) > 0 {
 			o.isDevice = o.ownGroup != 0
 			t.relist(o)
-			t.Unsettle(o)
+			t.unsettle(o)
 		} else {
 			o.Devices = nil
 			t.relist(o)
@@ -133,11 +175,5 @@ func (t *Table) RemoveLease(ns string, l *lease.Live, ties *lease.Relations) {
 	t.dropIfUnused(o)
 }
 
-// Unsettle notes that the status of an owner may have to change.
-func (t *Table) Unsettle(o *Owner) { t.unsettled = append(t.unsettled, o) }
-
-// TakeUnsettled returns the owners that became unsettled since the last call, possibly more than once.
-func (t *Table) TakeUnsettled() (list []*Owner) {
-	list, t.unsettled = t.unsettled, nil
-	return list
-}
+// unsettle notes that the status of an owner may have to change.
+func (t *Table) unsettle(o *Owner) { t.entry.unsettled = append(t.entry.unsettled, o) }

@@ -1,0 +1,92 @@
+package presence
+
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/lease"
+)
+
+// Presence says whether an owner has a device, and is not invisible.
+type Presence struct {
+	Online   bool
+	LastSeen int64        // Unix milliseconds; 0 while the owner is online, or if it is not known
+	Status   lease.Status // with Online
+}
+
+// Of returns the presence of an owner.
+func (r *Reader) Of(ns, name string) Presence {
+	o := r.Find(ns, name)
+	if len(o.Devices) > 0 {
+		if status := r.statusAt(o.Devices[0]); status != lease.StatusInvisible {
+			return Presence{Online: true, Status: status}
+		}
+	}
+	return Presence{LastSeen: o.LastSeen()}
+}
+
+// OwnerTraits describes an owner.
+type OwnerTraits struct {
+	Presence
+	// IsDevice says that its name is also the id of its lease, or was when it was last seen. Other owners are people.
+	IsDevice bool
+	Devices  int         // 0 while it is invisible
+	Oldest   lease.Lease // of those devices
+}
+
+// OwnerTraits describes an owner, or returns false if the owner is not listed.
+func (r *Reader) OwnerTraits(ns, name string) (OwnerTraits, bool) {
+	o := r.Find(ns, name)
+	traits := OwnerTraits{Presence: r.Of(ns, name), IsDevice: o.IsDevice()}
+	if traits.Online {
+		slot, _ := r.leases.FindEpoch(o.Devices[0])
+		traits.Devices, traits.Oldest = len(o.Devices), r.leases.Copy(slot)
+	}
+	return traits, traits.Online || traits.LastSeen != 0
+}
+
+// OwnerQuery selects a page of owners.
+type OwnerQuery struct {
+	NS, Prefix      string
+	After           string // only names after this one
+	Online, Offline bool   // the kinds to list, as Presence tells them apart
+	Limit           int
+}
+
+// Owners returns the names of the selected owners, in order. An offline owner is listed as long as it
+// has a Presence.LastSeen. The work is proportional to the limit.
+func (r *Reader) Owners(q OwnerQuery) (names []string) {
+	names = append(r.OwnersOfKind(q, false), r.OwnersOfKind(q, true)...)
+	slices.Sort(names)
+	return names[:min(len(names), max(0, q.Limit))]
+}
+
+// OwnersOfKind is Owners for only the devices, or only the people; see OwnerTraits.IsDevice.
+func (r *Reader) OwnersOfKind(q OwnerQuery, devices bool) (names []string) {
+	if q.Online {
+		names = r.Names(q.NS, q.Prefix, q.After, devices, true, q.Limit)
+	}
+	if q.Offline {
+		names = append(names, r.Names(q.NS, q.Prefix, q.After, devices, false, q.Limit)...)
+	}
+
+	slices.Sort(names)
+	return names[:min(len(names), max(0, q.Limit))]
+}
+
+// CountOwners counts the listed devices, or the listed people, of a namespace.
+func (r *Reader) CountOwners(ns string, devices bool) (online, offline int) {
+	return r.Listed(ns, devices, true), r.Listed(ns, devices, false)
+}
+
+// OwnerLeases returns how many leases an owner has.
+func (r *Reader) OwnerLeases(ns, name string) int { return r.Find(ns, name).Leases }
+
+// Devices returns the devices of an owner, oldest first.
+func (r *Reader) Devices(ns, name string) []lease.Lease {
+	var devices []lease.Lease
+	for _, epoch := range r.Find(ns, name).Devices {
+		slot, _ := r.leases.FindEpoch(epoch)
+		devices = append(devices, r.leases.Copy(slot))
+	}
+	return devices
+}
