@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // BenchmarkAliveShared is a page that was encoded before and still holds, from its
@@ -146,7 +147,7 @@ const page1000 = "/v1/alive?service=web-0&limit=1000"
 // renewal.
 func BenchmarkAlive(b *testing.B) {
 	n := typical(1000)
-	first := n.Rows(registry.Query{NS: "default", Service: "web-0", Limit: 1000})
+	first := n.Rows(query.Query{NS: "default", Service: "web-0", Limit: 1000})
 	seq := uint64(0)
 	renew := func() { // so that no answer of before is one of now
 		seq++

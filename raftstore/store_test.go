@@ -18,12 +18,13 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/snapshots"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 func leases(s *Store) []lease.Lease {
 	var list []lease.Lease
 	s.View(func(r *registry.Replica, _ time.Duration) {
-		list = r.List(registry.Query{NS: "default", Limit: 1000}).Leases
+		list = r.Query().List(query.Query{NS: "default", Limit: 1000}).Leases
 	})
 	for i := range list {
 		list[i].Slot = 0

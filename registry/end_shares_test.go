@@ -56,8 +56,8 @@ func TestFloodsSpareTheDeathsOfAService(t *testing.T) {
 					}
 				}
 				got := []bool{b.keeps("shop", "pay-1"), b.keeps("shop", "pay-2"), b.keeps("quiet", "tab")}
-				if b.check(); slices.Contains(got, !want) || b.r.IDCount() != 20 {
-					t.Errorf("level %d, %s in %s: kept are %v, of %d records", level, name, ns, got, b.r.IDCount())
+				if b.check(); slices.Contains(got, !want) || b.r.Query().IDCount() != 20 {
+					t.Errorf("level %d, %s in %s: kept are %v, of %d records", level, name, ns, got, b.r.Query().IDCount())
 				}
 			}
 		}
@@ -185,8 +185,8 @@ func TestEndRecordsGiveWayAsInTheModel(t *testing.T) {
 				b.reload()
 			}
 			lost := slices.ContainsFunc(ends, func(e weighedEnd) bool { _, kept := b.r.History().EndRecordOf(e.epoch); return !kept })
-			if lost || b.r.IDCount() != len(ends) {
-				rt.Fatalf("%d records are kept, want %+v", b.r.IDCount(), ends)
+			if lost || b.r.Query().IDCount() != len(ends) {
+				rt.Fatalf("%d records are kept, want %+v", b.r.Query().IDCount(), ends)
 			}
 		}
 		b.check()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/history"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 func TestFlapping(t *testing.T) {
@@ -111,7 +112,7 @@ func TestFlapsOfAnID(t *testing.T) {
 		}
 	}
 	for _, flapping := range []bool{true, false} {
-		page := b.r.List(Query{NS: "ns", Flapping: &flapping, Now: now, Limit: 10})
+		page := b.r.Query().List(query.Query{NS: "ns", Flapping: &flapping, Now: now, Limit: 10})
 		if len(page.Leases) != 1 || (page.Leases[0].ID == "wild") != flapping {
 			t.Errorf("flapping %v lists %+v", flapping, page.Leases)
 		}

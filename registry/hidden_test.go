@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 func TestAHiddenChildFollowsItsParentInTheServedNamespace(t *testing.T) {
@@ -21,7 +22,7 @@ func TestAHiddenChildFollowsItsParentInTheServedNamespace(t *testing.T) {
 	b.wantCode(core.NoParent, child("other"), child("consul:other"))
 	b.wantEvents("registered c, registered c", &Txn{Then: []Command{child("ns"), child("consul:ns")}})
 	b.mustGrant(&Grant{NS: "second", ID: "p", TTL: 10_000}) // the hidden namespace does not count
-	if page := b.r.List(Query{NS: "ns", Parent: "p", Limit: 10}); len(page.Leases) != 1 {
+	if page := b.r.Query().List(query.Query{NS: "ns", Parent: "p", Limit: 10}); len(page.Leases) != 1 {
 		t.Errorf("the namespace shows the children %+v", page.Leases)
 	}
 	b.wantEvents("held p, held c, held c", &Hold{Term: 1, NS: "ns", Reason: "why", MaxMS: 1 << 20, Expirations: []expiry.Expiration{{Epoch: parent.Epoch}}})
@@ -62,7 +63,7 @@ func TestReplicasAgreeOnACascadeOfHiddenChildrenAcrossLoads(t *testing.T) {
 	}
 	apply(txn)
 	apply(&Hold{Term: 1, NS: "ns", Reason: "why", MaxMS: 1 << 20, Expirations: []expiry.Expiration{{Epoch: parent.Epoch}}})
-	if held := loaded.r.List(Query{NS: hiddenPrefix + "ns", States: []lease.State{lease.Held}, Limit: 2 * cascadeStep}).Leases; len(held) != len(txn.Then) {
+	if held := loaded.r.Query().List(query.Query{NS: hiddenPrefix + "ns", States: []lease.State{lease.Held}, Limit: 2 * cascadeStep}).Leases; len(held) != len(txn.Then) {
 		t.Errorf("%d of %d children are held", len(held), len(txn.Then))
 	}
 	apply(&Leave{NS: "ns", ID: "p", Epoch: parent.Epoch})

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // modelHistory has all events of a model, and the number of those that are forgotten.
@@ -148,7 +149,7 @@ func (h *modelHistory) compareList(t *rapid.T, s *State) {
 	for i := range want {
 		want[i] = timeless(want[i])
 	}
-	page, kept := s.ListAt(q, revision)
+	page, kept := s.Query().ListAt(q, revision)
 	if kept != (revision >= h.dropped()) {
 		t.Fatalf("revision %d is kept: %v; forgotten up to %d", revision, kept, h.dropped())
 	}
@@ -190,7 +191,7 @@ func timeless(l lease.Lease) lease.Lease {
 // A page as of a revision is bounded, also if more leases changed since than one page
 // looks at. The pages together have no gap.
 func TestPagesOfThePastAreComplete(t *testing.T) {
-	const n = 3*changedMax + 100
+	const n = 3*query.changedMax + 100
 	b := newBench(t)
 	id := func(i int) string { return fmt.Sprintf("%06d", i*7919%n) } // in no order
 	for i := range n {
@@ -208,10 +209,10 @@ func TestPagesOfThePastAreComplete(t *testing.T) {
 			b.entry(&Grant{NS: "ns", ID: id(i) + "x", TTL: 1000, Spec: lease.Spec{Service: "web"}})
 		}
 	}
-	for _, q := range []Query{{NS: "ns", Limit: 1000}, {NS: "ns", Service: "web", Limit: 5000}, {NS: "ns", Prefix: "0012", Limit: 7}} {
+	for _, q := range []query.Query{{NS: "ns", Limit: 1000}, {NS: "ns", Service: "web", Limit: 5000}, {NS: "ns", Prefix: "0012", Limit: 7}} {
 		var got []string
 		for more := true; more; {
-			page, kept := b.r.ListAt(q, as)
+			page, kept := b.r.Query().ListAt(q, as)
 			if !kept || page.More && page.Next <= q.After || len(page.Leases) > q.Limit {
 				t.Fatalf("after %q: kept %v, next %q", q.After, kept, page.Next)
 			}
@@ -226,7 +227,7 @@ func TestPagesOfThePastAreComplete(t *testing.T) {
 			t.Errorf("%+v lists %d leases, want %d", q, len(got), want)
 		}
 	}
-	if page, kept := b.r.ListAt(Query{NS: "ns", Service: "db", Limit: 1}, as); !kept || len(page.Leases) > 0 {
+	if page, kept := b.r.Query().ListAt(query.Query{NS: "ns", Service: "db", Limit: 1}, as); !kept || len(page.Leases) > 0 {
 		t.Errorf("of a service that came later: %+v, %v", page, kept)
 	}
 }
@@ -244,14 +245,14 @@ func TestAPageOfThePastOutlivesChangesBetweenItsSteps(t *testing.T) {
 	for i := range 2 * history.eventsAtOnce {
 		b.grant(id(n/2 + i%(n/2))) // replaced again and again
 	}
-	q := Query{NS: "ns", Limit: n}
-	want, _ := b.r.ListAt(q, as)
+	q := query.Query{NS: "ns", Limit: n}
+	want, _ := b.r.Query().ListAt(q, as)
 	if len(want.Leases) != n {
 		t.Fatalf("%d leases, want %d", len(want.Leases), n)
 	}
-	at, steps := NewPageAt(q, as), 1
+	at, steps := query.NewPageAt(q, as), 1
 	for ; ; steps++ {
-		got, done, kept := b.r.StepAt(at)
+		got, done, kept := b.r.Query().StepAt(at)
 		if !kept {
 			t.Fatal("it is not kept")
 		}

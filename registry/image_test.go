@@ -89,7 +89,7 @@ func (d *disk) replay(r *Replica) error {
 }
 
 func services(s *State) string {
-	return fmt.Sprint(s.Services("a", "", 1000), s.Services("b", "", 1000))
+	return fmt.Sprint(s.Query().Services("a", "", 1000), s.Query().Services("b", "", 1000))
 }
 
 // A node that is killed at any moment and started again reaches the same state at the

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 func TestGrantMakesALease(t *testing.T) {
@@ -28,7 +29,7 @@ func TestGrantMakesALease(t *testing.T) {
 	if !reflect.DeepEqual(*ev, wantEvent) {
 		t.Errorf("event %+v", ev)
 	}
-	if got := b.r.Services("ns", "", 1000); !reflect.DeepEqual(got, []ServiceCount{{Service: "web", Alive: 1, Revision: 1}}) {
+	if got := b.r.Query().Services("ns", "", 1000); !reflect.DeepEqual(got, []query.ServiceCount{{Service: "web", Alive: 1, Revision: 1}}) {
 		t.Errorf("services %+v", got)
 	}
 	b.check()
@@ -257,7 +258,7 @@ func TestAliveTakesDrainingBack(t *testing.T) {
 	b := newBench(t)
 	b.applyOne(&Grant{NS: "ns", ID: "a", TTL: 1000, Spec: lease.Spec{Service: "web"}})
 	b.applyOne(&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(lease.Draining)})
-	if got := b.r.Services("ns", "", 1000)[0]; got.Alive != 0 || got.Draining != 1 || got.Revision != 2 {
+	if got := b.r.Query().Services("ns", "", 1000)[0]; got.Alive != 0 || got.Draining != 1 || got.Revision != 2 {
 		t.Errorf("draining: %+v", got)
 	}
 	if _, ev := b.applyOne(&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(lease.Alive)}); ev.Type != history.EventUpdated || ev.Lease.State != lease.Alive {

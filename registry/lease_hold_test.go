@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // holdBench grants leases and holds some of them.
@@ -65,14 +66,14 @@ func TestHoldHoldsAndARenewalReleases(t *testing.T) {
 	if out.Holds != 1 || ev.Type != history.EventHeld || ev.Revision != before+1 || ev.Lease.State != lease.Held || ev.Lease.HeldReason != "1 of 1" || ev.Lease.Resumes != lease.Alive {
 		t.Fatalf("held: %+v, %+v", out, ev.Lease)
 	}
-	if got := w.r.Services("ns", "", 1000)[1]; got.Held != 1 || got.Alive != 2 || got.Revision != before+1 {
+	if got := w.r.Query().Services("ns", "", 1000)[1]; got.Held != 1 || got.Alive != 2 || got.Revision != before+1 {
 		t.Errorf("services: %+v", got)
 	}
 	want := []lease.HoldStatus{{NS: "ns", Service: "web", Held: 1, Reason: "1 of 1", EndsMS: 60_000}}
 	if got := w.r.Leases().Holds(w.r.core.ClusterMS); !reflect.DeepEqual(got, want) || w.r.Leases().CountHeld() != 1 {
 		t.Errorf("holds: %+v", got)
 	}
-	if page := w.r.List(Query{NS: "ns", Limit: 9, States: []lease.State{lease.Held}}); len(page.Leases) != 1 {
+	if page := w.r.Query().List(query.Query{NS: "ns", Limit: 9, States: []lease.State{lease.Held}}); len(page.Leases) != 1 {
 		t.Errorf("listed: %+v", page.Leases)
 	}
 	r, ev2 := w.applyOne(&Renew{Beats: Beats{}.Append(w.epochs["a"], 1)})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -21,19 +22,19 @@ func TestReadersRunSideBySide(t *testing.T) {
 	var readers sync.WaitGroup
 	for range 4 {
 		readers.Go(func() {
-			page := b.r.List(Query{NS: "default", Tags: []string{"eu"}, Limit: 100})
+			page := b.r.Query().List(query.Query{NS: "default", Tags: []string{"eu"}, Limit: 100})
 			for _, l := range page.Leases {
 				b.r.Leases().Get("default", l.ID)
 				b.r.Leases().Holder(l.Epoch)
 				b.r.Expiry().Remaining(l.Slot, 0)
 			}
-			b.r.Services("default", "", 1000)
+			b.r.Query().Services("default", "", 1000)
 			b.r.History().EndRecord("default", "nobody")
 			b.r.Digest()
 			b.r.Renewals()
 			b.r.History().EventsAfter(0, 100)
 			b.r.History().EventsOf("default", page.Leases[0].ID, 0, 10)
-			b.r.ListAt(Query{NS: "default", Service: "web", Limit: 100}, 100)
+			b.r.Query().ListAt(query.Query{NS: "default", Service: "web", Limit: 100}, 100)
 			b.r.History().RevisionAt(0)
 			b.r.History().Flapping("default", page.Leases[0].ID, 0)
 		})
@@ -44,7 +45,7 @@ func TestReadersRunSideBySide(t *testing.T) {
 // The pages together have no gap, also if few of many leases match and a page is short
 // because its work is bounded.
 func TestPagesAreBoundedAndComplete(t *testing.T) {
-	const n = candidatesMax + 5000
+	const n = query.candidatesMax + 5000
 	r := NewReplica("n1")
 	for i := 0; i < n; i += 1000 {
 		var e Entry
@@ -62,8 +63,8 @@ func TestPagesAreBoundedAndComplete(t *testing.T) {
 	}
 	var got []string
 	pages := 0
-	for q := (Query{NS: "ns", States: []lease.State{lease.Draining}, Limit: 10}); ; pages++ {
-		page := r.List(q)
+	for q := (query.Query{NS: "ns", States: []lease.State{lease.Draining}, Limit: 10}); ; pages++ {
+		page := r.Query().List(q)
 		for _, l := range page.Leases {
 			got = append(got, l.ID)
 		}
@@ -74,17 +75,17 @@ func TestPagesAreBoundedAndComplete(t *testing.T) {
 	if len(got) != n/1000 || !slices.IsSorted(got) || pages < 2 {
 		t.Errorf("%d leases on %d pages: %v", len(got), pages+1, got)
 	}
-	if page := r.List(Query{NS: "ns", Tags: []string{"odd"}, Prefix: "0009", Limit: 1000}); len(page.Leases) != 50 || page.More {
+	if page := r.Query().List(query.Query{NS: "ns", Tags: []string{"odd"}, Prefix: "0009", Limit: 1000}); len(page.Leases) != 50 || page.More {
 		t.Errorf("%d leases with tag and prefix, more %v", len(page.Leases), page.More)
 	}
-	if page := r.List(Query{NS: "ns", Tags: []string{"nobody's"}, Limit: 1}); len(page.Leases) != 0 || page.More {
+	if page := r.Query().List(query.Query{NS: "ns", Tags: []string{"nobody's"}, Limit: 1}); len(page.Leases) != 0 || page.More {
 		t.Errorf("an unknown tag lists %+v", page)
 	}
 }
 
 // BenchmarkList lists one page of live leases, and goes from page to page through all.
 func BenchmarkList(b *testing.B) {
-	questions := map[string]Query{
+	questions := map[string]query.Query{
 		"all":      {NS: "default"},
 		"service":  {NS: "default", Service: "web"},
 		"filtered": {NS: "default", Service: "web", Tags: []string{"eu"}, Meta: []lease.Pair{{Key: "zone", Value: "a"}}},
@@ -97,7 +98,7 @@ func BenchmarkList(b *testing.B) {
 					q.Limit = limit
 					b.ReportAllocs()
 					for b.Loop() {
-						page := l.List(q)
+						page := l.Query().List(q)
 						if q.After = page.Next; !page.More {
 							q.After = ""
 						}
@@ -122,10 +123,10 @@ func BenchmarkListRare(b *testing.B) {
 				l.flush()
 			}
 		}
-		q := Query{NS: "default", States: []lease.State{lease.Draining}, Limit: 100}
+		q := query.Query{NS: "default", States: []lease.State{lease.Draining}, Limit: 100}
 		b.ReportAllocs()
 		for b.Loop() {
-			page := l.List(q)
+			page := l.Query().List(q)
 			if q.After = page.Next; !page.More {
 				q.After = ""
 			}
@@ -187,7 +188,7 @@ func BenchmarkServices(b *testing.B) {
 	after := ""
 	b.ReportAllocs()
 	for b.Loop() {
-		page := r.Services("default", after, 1000)
+		page := r.Query().Services("default", after, 1000)
 		if after = ""; len(page) == 1000 {
 			after = page[999].Service
 		}
@@ -204,10 +205,10 @@ func BenchmarkListAt(b *testing.B) {
 				g := typicalGrant(i, 10_000)
 				l.apply(&Patch{NS: g.NS, ID: g.ID, Epoch: l.epochOf(g), Tags: &[]string{"v3"}})
 			}
-			q := Query{NS: "default", Service: "web", Limit: 1000}
+			q := query.Query{NS: "default", Service: "web", Limit: 1000}
 			b.ReportAllocs()
 			for b.Loop() {
-				page, kept := l.ListAt(q, revision)
+				page, kept := l.Query().ListAt(q, revision)
 				if !kept {
 					b.Fatal("it is not kept")
 				}
@@ -228,7 +229,7 @@ func TestAListByStateReadsOnlyLeasesThatAreNotAlive(t *testing.T) {
 	w := newHoldBench(t)
 	wantRead := func(want uint32) {
 		t.Helper()
-		set, _ := (&Query{NS: "ns", States: []lease.State{lease.Draining, lease.Held}}).smallestSet(&w.r.leases)
+		set, _ := (&query.Query{NS: "ns", States: []lease.State{lease.Draining, lease.Held}}).smallestSet(&w.r.leases)
 		if got := uint32(w.r.leases.Count(set)); got != want {
 			t.Errorf("it reads %d leases, want %d", got, want)
 		}
@@ -264,7 +265,7 @@ func TestNamesWithCapitalsAreForgottenWithTheirLeases(t *testing.T) {
 
 // The set of a tag has leases of other services and owners, whose ids the caller may not see.
 func TestCursorStaysInsideServiceAndOwner(t *testing.T) {
-	const n = candidatesMax + 1000
+	const n = query.candidatesMax + 1000
 	r := NewReplica("n1")
 	grant := func(format string, count int, spec lease.Spec) {
 		for i := 0; i < count; i += 1000 {
@@ -282,11 +283,11 @@ func TestCursorStaysInsideServiceAndOwner(t *testing.T) {
 	grant("a-%06d", n+100, lease.Spec{Service: "lobby", Owner: "eve", Parent: eve})
 	grant("private-%06d", n, lease.Spec{Service: "staff", Tags: []string{"typing"}})
 	grant("z-%d", 3, lease.Spec{Service: "lobby", Owner: "eve", Parent: eve, Tags: []string{"typing"}})
-	for _, q := range []Query{{Service: "lobby"}, {Owner: "eve"}, {Service: "lobby", Owner: "eve"}, {Service: "lobby", Prefix: "p"}} {
+	for _, q := range []query.Query{{Service: "lobby"}, {Owner: "eve"}, {Service: "lobby", Owner: "eve"}, {Service: "lobby", Prefix: "p"}} {
 		q.NS, q.Tags, q.Limit = "ns", []string{"typing"}, 10
 		var got []string
-		for page := (Page{More: true}); page.More; q.After = page.Next {
-			if page = r.List(q); strings.HasPrefix(page.Next, "private") {
+		for page := (query.Page{More: true}); page.More; q.After = page.Next {
+			if page = r.Query().List(q); strings.HasPrefix(page.Next, "private") {
 				t.Errorf("%+v: the cursor is %s", q, page.Next)
 			}
 			for _, l := range page.Leases {

@@ -271,3 +271,14 @@ func (s *State) restart(c Restoration) {
 		s.prolongPinged()
 	}
 }
+
+// recallDevices recognizes the offline devices whose sightings were stored below DeviceRules, as far as their
+// end records are kept.
+func (s *State) recallDevices() error {
+	for c := range s.history.Ends() {
+		if o := s.presence.Find(c.NS, c.ID); o.WasSeen() && c.Details != "" && c.Details.Relations().Owner == c.ID {
+			s.presence.RecallDevice(o, c.Revision)
+		}
+	}
+	return nil
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/presence"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // The script says which write of each key is the latest. MergeMeta must agree, and so must clients that
@@ -71,7 +72,7 @@ func TestLatestWriteOfEachKeyWins(t *testing.T) {
 			for _, w := range script {
 				want[w.key] = w.value
 			}
-			leases := loaded.List(Query{NS: "ns", Limit: 10}).Leases
+			leases := loaded.Query().List(query.Query{NS: "ns", Limit: 10}).Leases
 			for reader, got := range map[string]map[string]string{
 				"MergeMeta":  presence.MergeMeta(leases),
 				"a snapshot": newestWins(leases, func(l lease.Lease) uint64 { return l.Revision }),
@@ -113,7 +114,7 @@ func TestMetaWritesCostAtMostOneEvent(t *testing.T) {
 			events    int
 		}{{"a", "0", 1}, {"a", "0", 0}, {"b", "1", 1}, {"b", "2", 1}, {"a", "3", 1}} {
 			out := b.entry(&Patch{NS: "ns", ID: step.id, Epoch: epochs[step.id], Merge: &lease.MetaMerge{Set: []lease.Pair{{Key: "x", Value: step.value}}}, Person: &PersonPatch{Written: when}})
-			got := presence.MergeMeta(b.r.List(Query{NS: "ns", Limit: 10}).Leases)
+			got := presence.MergeMeta(b.r.Query().List(query.Query{NS: "ns", Limit: 10}).Leases)
 			if len(out.Events) != step.events || !maps.Equal(got, map[string]string{"old": "b", "x": step.value}) {
 				t.Errorf("step %d with %v: %d events, and the meta %v", i, when, len(out.Events), got)
 			}

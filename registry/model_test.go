@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // model is a simple registry without regard for memory and speed. It has a map of leases
@@ -360,14 +361,14 @@ func (m *model) expire(c *Expire) answer {
 }
 
 // listed answers a query without an index, from all current or former leases.
-func listed(live map[core.Identity]lease.Lease, q Query) []lease.Lease {
+func listed(live map[core.Identity]lease.Lease, q query.Query) []lease.Lease {
 	var found []lease.Lease
 	for _, who := range slices.SortedFunc(maps.Keys(live), func(a, b core.Identity) int { return strings.Compare(a.ID, b.ID) }) {
 		l := live[who]
 		has := func(tag string) bool { return slices.Contains(l.Spec.Tags, tag) }
 		hasPair := func(p lease.Pair) bool { return slices.Contains(l.Spec.Meta, p) }
 		if l.NS == q.NS && l.ID > q.After && strings.HasPrefix(l.ID, q.Prefix) &&
-			(q.Service == "" || q.Service == l.Spec.Service) && every(q.Tags, has) && every(q.Meta, hasPair) &&
+			(q.Service == "" || q.Service == l.Spec.Service) && query.every(q.Tags, has) && query.every(q.Meta, hasPair) &&
 			(len(q.States) == 0 || slices.Contains(q.States, l.State)) {
 			found = append(found, l)
 		}
@@ -477,8 +478,8 @@ func compareLeases(t *rapid.T, s *State, m *model) {
 	}
 }
 
-func drawQuery(t *rapid.T) Query {
-	q := Query{NS: someNS.Draw(t, "query ns"), Service: someService.Draw(t, "query service"), Limit: rapid.IntRange(1, 3).Draw(t, "limit")}
+func drawQuery(t *rapid.T) query.Query {
+	q := query.Query{NS: someNS.Draw(t, "query ns"), Service: someService.Draw(t, "query service"), Limit: rapid.IntRange(1, 3).Draw(t, "limit")}
 	q.Prefix = rapid.SampledFrom([]string{"", "z", "y"}).Draw(t, "prefix")
 	q.After = rapid.SampledFrom([]string{"", "x", "z"}).Draw(t, "after")
 	if rapid.Bool().Draw(t, "more conditions") {
@@ -491,7 +492,7 @@ func drawQuery(t *rapid.T) Query {
 func compareList(t *rapid.T, s *State, m *model) {
 	q := drawQuery(t)
 	want := ids(listed(m.present(), q))
-	page := s.List(q)
+	page := s.Query().List(q)
 	got := ids(page.Leases)
 	n := min(q.Limit, len(want))
 	if !slices.Equal(got, want[:n]) || page.More != (n < len(want)) {

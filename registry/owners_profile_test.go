@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 func stamped(c *Grant, profile string, issued, rooms uint64) *Grant {
@@ -63,7 +64,7 @@ func TestProfileNeverGoesBack(t *testing.T) {
 			newest = max(newest, issued)
 
 			shown := b.entry(c).Events
-			for _, l := range b.r.List(Query{NS: "ns", Owner: "ann", Limit: 100}).Leases {
+			for _, l := range b.r.Query().List(query.Query{NS: "ns", Owner: "ann", Limit: 100}).Leases {
 				shown = append(shown, history.Event{Lease: &l})
 			}
 			for _, ev := range shown {

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/presence"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 func newPeopleBench(t testing.TB) *bench { return newBenchAt(t, &SetRules{Level: core.PeopleRules}) }
@@ -92,7 +93,7 @@ func TestStatusFollowsFromChoicesAndDevices(t *testing.T) {
 				for _, device := range s.Presence().Devices("ns", owner) {
 					allIdle = allIdle && device.Spec.Person.Idle
 				}
-				for _, l := range s.List(Query{NS: "ns", Owner: owner, Limit: 100}).Leases {
+				for _, l := range s.Query().List(query.Query{NS: "ns", Owner: owner, Limit: 100}).Leases {
 					if want := presence.mergeStatus(lease.Status(s.presence.Find("ns", owner).Chosen()), allIdle); l.Spec.Person.Status != want {
 						rt.Fatalf("%+v, want %v", l, want)
 					}

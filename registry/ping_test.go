@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/policy"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 func drawPing(t *rapid.T) Command {
@@ -173,7 +174,7 @@ func TestEndRecordOfAJobIsKeptLonger(t *testing.T) {
 			b.commit(&Grant{NS: "busy", ID: "a", TTL: 1000}, &Evict{NS: "busy", ID: "a"})
 		}
 		b.follow(want - time.Minute)
-		if traces := b.r.AppendEndedInstances(nil); len(traces) != 1 || b.r.lastPinged("ns", "job").Spec.Service != "cron" {
+		if traces := b.r.Query().AppendEndedInstances(nil); len(traces) != 1 || b.r.lastPinged("ns", "job").Spec.Service != "cron" {
 			t.Errorf("certificate-age %v: the job is forgotten before %v: %+v", age, want, traces)
 		}
 		b.follow(2 * time.Minute)
@@ -195,26 +196,26 @@ func TestOldDeathsOfAJobGoWithTheNewerEndOfItsID(t *testing.T) {
 	b.disk.flush(b.r.State)
 	b.check()
 	b.restart()
-	if c, kept := b.r.History().EndRecord("ns", "job"); kept || b.r.IDCount() != 2 {
-		t.Errorf("%d end records are kept, of the job %+v", b.r.IDCount(), c)
+	if c, kept := b.r.History().EndRecord("ns", "job"); kept || b.r.Query().IDCount() != 2 {
+		t.Errorf("%d end records are kept, of the job %+v", b.r.Query().IDCount(), c)
 	}
 }
 
 func TestScanOfEndsContinuesAfterAForgottenJob(t *testing.T) {
 	b := newPingBench(t)
-	for i := range browseStep + 2 {
+	for i := range query.browseStep + 2 {
 		b.commit(&Ping{NS: "ns", ID: fmt.Sprint(i), TTL: 1000, Failed: true})
 	}
 	sc, visits := history.EndScan{list: history.pingedEnds}, 0
 	visit := func(*history.End, bool) { visits++ }
 	b.r.history.ScanEnds(&sc, visit)
-	next := fmt.Sprint(browseStep)
+	next := fmt.Sprint(query.browseStep)
 	b.commit(&Grant{NS: "ns", ID: next, TTL: 1000}, &Evict{NS: "ns", ID: next})
 	b.follow(25 * time.Hour)
 	for b.r.history.ScanEnds(&sc, visit) {
 	}
-	if visits != browseStep+1 {
-		t.Errorf("%d visits of %d end records", visits, browseStep+1)
+	if visits != query.browseStep+1 {
+		t.Errorf("%d visits of %d end records", visits, query.browseStep+1)
 	}
 }
 
@@ -321,7 +322,7 @@ func TestPingedLeasesAreNeitherHeldNorSilent(t *testing.T) {
 		t.Errorf("the protected population is %d", living)
 	}
 	f.tickingBench.runFor(300 * ms)
-	if silent, _, _ := f.r.ScanSilent(0, f.mono, nil); len(silent) > 0 {
+	if silent, _, _ := f.r.Query().ScanSilent(0, f.mono, nil); len(silent) > 0 {
 		t.Errorf("silent before their TTL has passed: %+v", silent)
 	}
 	_, x := f.runUntilDue(time.Second) // fails on a hold

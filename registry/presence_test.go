@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/presence"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 func newPresenceBench(t testing.TB) *bench {
@@ -371,7 +372,7 @@ func TestPresenceFollowsFromTheLeases(t *testing.T) {
 }
 
 func checkPresence(rt *rapid.T, s *State, online map[string]bool) {
-	all := s.List(Query{NS: "ns", Limit: 100}).Leases
+	all := s.Query().List(query.Query{NS: "ns", Limit: 100}).Leases
 	devices, inWeb, anns := map[string]bool{}, map[string]bool{}, 0
 	for _, l := range all {
 		if l.Spec.IsDevice() {
@@ -389,7 +390,7 @@ func checkPresence(rt *rapid.T, s *State, online map[string]bool) {
 		}
 	}
 	if !maps.Equal(devices, online) || s.Presence().Count("ns", "") != (presence.Count{Leases: len(all), Owners: len(online)}) || s.Presence().Count("ns", "web").Owners != len(inWeb) ||
-		len(s.List(Query{NS: "ns", Owner: "ann", Limit: 100}).Leases) != anns {
+		len(s.Query().List(query.Query{NS: "ns", Owner: "ann", Limit: 100}).Leases) != anns {
 		rt.Fatalf("online by events %v, counted %+v, among %+v", online, s.Presence().Count("ns", ""), all)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 func TestFallbackMarksHeldLeasesAndTheirChildren(t *testing.T) {
@@ -21,7 +22,7 @@ func TestFallbackMarksHeldLeasesAndTheirChildren(t *testing.T) {
 			f.grantLease(1, service)
 			f.apply(&Grant{NS: "ns", ID: "child", Spec: lease.Spec{Service: "db", Parent: lease.Parent{ID: "w0000", Epoch: f.epochs[0]}}})
 			f.runFor(2000 * ms)
-			leases := f.r.List(Query{NS: "ns", Limit: 10}).Leases
+			leases := f.r.Query().List(query.Query{NS: "ns", Limit: 10}).Leases
 			if len(leases) != 3 {
 				t.Fatalf("%d leases are left, want 3", len(leases))
 			}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // Replica is one node's copy of the state, together with the node's own judge. It has no
@@ -16,6 +17,7 @@ type Replica struct {
 	*State
 	*expiry.ClusterClock
 	expiry  *expiry.Tracker
+	query   *query.Reader
 	version Version
 }
 
@@ -35,12 +37,16 @@ func NewReplica(node string) *Replica {
 		State:        s,
 		ClusterClock: &tracker.ClusterClock,
 		expiry:       tracker,
+		query:        query.NewReader(&s.core, s.Leases(), s.History(), s.Presence(), tracker),
 		version:      Version{replica: new(byte)},
 	}
 }
 
 // Expiry returns this node's tracker of deadlines. It is no part of the replicated state.
 func (r *Replica) Expiry() *expiry.Tracker { return r.expiry }
+
+// Query returns the reader of the lists and searches that span several topics.
+func (r *Replica) Query() *query.Reader { return r.query }
 
 // Apply applies one committed entry. Entries at or below the index with which
 // the state was loaded change nothing but renewals (see State.Load).

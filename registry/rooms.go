@@ -3,27 +3,12 @@ package registry
 import (
 	"strings"
 
-	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 )
 
 // A room and a service may have the same name, but have no lease in common. The personal leases
 // of a name are the room, and tickets reach no others.
-
-// IsClosedToTickets reports whether an id has a lease that no ticket could have registered. Without
-// a live lease, the newest end record decides, because it has the meta and the id keeps its mail.
-func (s *State) IsClosedToTickets(ns, id string) bool {
-	if slot, alive := s.leases.FindID(ns, id); alive {
-		l := s.leases.At(slot)
-		return !l.IsPersonal() || !l.ByTicket()
-	}
-
-	ended, known := s.history.EndRecord(ns, id)
-	owner := ended.Details.Relations().Owner
-	return known && (!lease.IsPersonal(id, owner, ended.Port) || !ticketid.Matches(id, owner))
-}
 
 // audience says which leases of a service get a message to it.
 type audience uint8

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/query"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -39,10 +40,10 @@ func TestANewClusterBeginsBeyondEarlierOnes(t *testing.T) {
 	if _, kept := b.r.History().EventsAfter(8, 10); kept {
 		t.Error("a position of an earlier cluster is taken for one of this")
 	}
-	if _, kept := b.r.ListAt(Query{NS: "ns", Limit: 9}, 8); kept {
+	if _, kept := b.r.Query().ListAt(query.Query{NS: "ns", Limit: 9}, 8); kept {
 		t.Error("a list as of a revision of an earlier cluster is answered")
 	}
-	if page, kept := b.r.ListAt(Query{NS: "ns", Limit: 9}, 0); !kept || len(page.Leases) != 0 {
+	if page, kept := b.r.Query().ListAt(query.Query{NS: "ns", Limit: 9}, 0); !kept || len(page.Leases) != 0 {
 		t.Errorf("as of the beginning: %d leases, kept %v", len(page.Leases), kept)
 	}
 	if revision, kept := b.r.History().RevisionAt(5); !kept || revision != first {
@@ -100,7 +101,7 @@ func TestTimeComesBackFromAWrongClock(t *testing.T) {
 		t.Errorf("the time is %d, want %d", got, b.wall)
 	}
 	revision, kept := b.r.History().RevisionAt(noon)
-	page, _ := b.r.ListAt(Query{NS: "ns", Limit: 9}, revision)
+	page, _ := b.r.Query().ListAt(query.Query{NS: "ns", Limit: 9}, revision)
 	if !kept || len(page.Leases) != 3 {
 		t.Errorf("alive a minute ago: %d leases, want 3", len(page.Leases))
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 func newBenchKeeping(t *testing.T, events uint32) *bench {
@@ -111,16 +112,16 @@ func TestReadsSkipTheRecordsOfOtherServices(t *testing.T) {
 			return func() bool { _, upTo, _ = b.r.History().FilterEvents(sv, upTo, 1); return upTo < b.r.Revision() }
 		}, 1},
 		"a list of the past": {func() func() bool {
-			at := NewPageAt(Query{NS: "ns", Service: quiet, Limit: 1}, start)
-			return func() bool { _, done, _ := b.r.StepAt(at); return !done }
+			at := query.NewPageAt(query.Query{NS: "ns", Service: quiet, Limit: 1}, start)
+			return func() bool { _, done, _ := b.r.Query().StepAt(at); return !done }
 		}, 1},
 		"a list of events": {func() func() bool {
 			sc := &history.EventScan{EventSelection: history.EventSelection{NS: "ns", Service: &quiet, Until: math.MaxInt64}, Limit: 1}
 			return func() bool { return b.r.History().ScanEvents(sc) }
 		}, 1 + history.EndLists},
 		"a list of instances": {func() func() bool {
-			sc := &IDScan{Selection: Selection{NS: "ns", Service: &quiet}}
-			return func() bool { _, more := b.r.ScanIDs(sc, nil); return more }
+			sc := &query.IDScan{Selection: query.Selection{NS: "ns", Service: &quiet}}
+			return func() bool { _, more := b.r.Query().ScanIDs(sc, nil); return more }
 		}, 1 + history.EndLists},
 	} {
 		var steps int

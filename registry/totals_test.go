@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -21,7 +22,7 @@ func auditTotals(s *State) error {
 			want[name] = [4]int{want[name][0] + alive, want[name][1] + 1, want[name][2] + alive*job, want[name][3] + job}
 		}
 	})
-	for _, t := range s.LiveServices() {
+	for _, t := range s.Query().LiveServices() {
 		alive, all := s.Leases().Instances(t.NS, t.Service)
 		aliveJobs, jobs := s.Leases().JobInstances(t.NS, t.Service)
 		got[serviceName{t.NS, t.Service}] = [4]int{alive, all, aliveJobs, jobs}
@@ -36,7 +37,7 @@ func TestOnlyInstancesLeaveTraces(t *testing.T) {
 	b := newBench(t)
 	b.entry(&SetRules{Level: core.LatestRules, FirstRevision: 1})
 	parent := lease.Parent{ID: "parent", Epoch: b.grant("parent")}
-	var want []ServiceTrace
+	var want []query.ServiceTrace
 	for _, spec := range []lease.Spec{
 		{},
 		{Service: "web"},
@@ -49,10 +50,10 @@ func TestOnlyInstancesLeaveTraces(t *testing.T) {
 		b.check()
 		b.entry(&Leave{NS: "ns", ID: "a", Epoch: granted.Lease.Epoch})
 		if spec.Service == "web" {
-			want = append(want, ServiceTrace{"ns", "web", granted.Lease.Epoch, b.wall, false, false, false, false})
+			want = append(want, query.ServiceTrace{NS: "ns", Service: "web", Epoch: granted.Lease.Epoch, Seen: b.wall, Expired: false, Failed: false, Job: false, Pinged: false})
 		}
 	}
-	if got := b.r.AppendEndedInstances(nil); !slices.Equal(got, want) {
+	if got := b.r.Query().AppendEndedInstances(nil); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

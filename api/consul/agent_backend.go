@@ -76,7 +76,7 @@ func (a *Agent) keyOfCheck(string) string { return catalog.NodeKey(a.self) }
 // defaultHost returns no host: the service has the address of the agent's node.
 func (*Agent) defaultHost(*request) string { return "" }
 
-func (a *Agent) queryHandler(q query) handler {
+func (a *Agent) queryHandler(q queryRoute) handler {
 	if !q.own {
 		return func(r *request) error { return a.serveQuery(r, q) }
 	}
@@ -84,7 +84,7 @@ func (a *Agent) queryHandler(q query) handler {
 }
 
 // serveOwnQuery answers a query from the agent's own records. As in Consul, it has no index.
-func (a *Agent) serveOwnQuery(r *request, q query) error {
+func (a *Agent) serveOwnQuery(r *request, q queryRoute) error {
 	q.source = ownSource{a}
 	r.params.Del("index")
 	if _, err := a.admitQuery(r, q); err != nil {
@@ -142,12 +142,12 @@ type ownSource struct{ agent *Agent }
 
 func (ownSource) check(api.Status, bool) error { return nil }
 
-func (s ownSource) watch(*request, query, uint64) (position, error) {
+func (s ownSource) watch(*request, queryRoute, uint64) (position, error) {
 	snapshot := s.agent.own.Local.Snapshot()
 	return position{index: snapshot.Version, moved: snapshot.Changed}, nil
 }
 
-func (s ownSource) render(r *request, q query, _ *answer) (*answer, error) {
+func (s ownSource) render(r *request, q queryRoute, _ *answer) (*answer, error) {
 	snapshot := s.agent.own.Local.Snapshot()
 	self := s.agent.describeSelf(snapshot)
 	v := &view{cfg: &s.agent.cfg, index: snapshot.Version, hosts: []*instance{self.asHost()}}

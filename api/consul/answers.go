@@ -79,7 +79,7 @@ func (s mirrorSource) check(status api.Status, empty bool) error {
 	return s.f.backend.checkMirror(status, empty)
 }
 
-func (s mirrorSource) watch(r *request, q query, after uint64) (position, error) {
+func (s mirrorSource) watch(r *request, q queryRoute, after uint64) (position, error) {
 	if q.byListing { // whatever it selects: the client may go on to read instances that do not match
 		return s.f.mirror.watchTopic(topicNames), nil
 	}
@@ -104,7 +104,7 @@ func (s mirrorSource) watch(r *request, q query, after uint64) (position, error)
 	return at, nil
 }
 
-func (s mirrorSource) render(r *request, q query, old *answer) (*answer, error) {
+func (s mirrorSource) render(r *request, q queryRoute, old *answer) (*answer, error) {
 	switch {
 	case q.rows != nil && r.isFiltered():
 		return s.f.renderSelection(r, q, old)
@@ -117,7 +117,7 @@ func (s mirrorSource) render(r *request, q query, old *answer) (*answer, error) 
 var errOverdrawn = errors.New("the caller has to wait for its budget again")
 
 // shareAnswer returns a kept answer that is not older than a position, or else renders and keeps one.
-func (f *frontend) shareAnswer(r *request, q query, at position) (a *answer, kept bool, err error) {
+func (f *frontend) shareAnswer(r *request, q queryRoute, at position) (a *answer, kept bool, err error) {
 	key, outputs := r.cacheKey(at.era), f.outputs.countChanges()
 	lookUp := func() bool {
 		a = f.answers.bodies.get(key)
@@ -151,7 +151,7 @@ func (f *frontend) shareAnswer(r *request, q query, at position) (a *answer, kep
 	return a, kept, err
 }
 
-func (f *frontend) renderView(r *request, q query, v *view) (*answer, error) {
+func (f *frontend) renderView(r *request, q queryRoute, v *view) (*answer, error) {
 	if q.deferred {
 		f.outputs.showIn(v.instances)
 		f.outputs.showIn(v.hosts)

@@ -11,8 +11,8 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // binder is an Access whose tokens may be bound to services.
@@ -68,7 +68,7 @@ func (b binding) checkNode(cfg *Config, node string) (err error) {
 	if node == "" {
 		return b(anyID, access.AnyService)
 	}
-	eachLease(cfg.Node, registry.Query{NS: cfg.recordNS(), Prefix: catalog.ServicePrefix}, func(l *lease.Lease) {
+	eachLease(cfg.Node, query.Query{NS: cfg.recordNS(), Prefix: catalog.ServicePrefix}, func(l *lease.Lease) {
 		if mayBeOnNode := strings.HasSuffix(l.ID, "@"+node) || strings.Contains(l.ID, "~"); err == nil && mayBeOnNode { // see catalog.LeaseID
 			if r := catalog.DecodeRecord(l); r != nil && r.OnNode == node {
 				err = b.checkRecord(l.ID, r)

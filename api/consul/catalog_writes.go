@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/consul/internal/definition"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // onNode returns how records name a node. Names ignore case, and a node keeps its first spelling.
@@ -35,7 +36,7 @@ func (s *Server) findNodeName(name string) (stored string) {
 				return
 			}
 		}
-		for _, l := range r.List(registry.Query{NS: s.cfg.recordNS(), Tags: []string{catalog.NodeTag(name)}, Limit: 1}).Leases {
+		for _, l := range r.Query().List(query.Query{NS: s.cfg.recordNS(), Tags: []string{catalog.NodeTag(name)}, Limit: 1}).Leases {
 			stored = catalog.IDOfKey(l.ID)
 		}
 	})

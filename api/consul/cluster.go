@@ -88,7 +88,7 @@ func (s *Server) getPeers(r *request) error {
 func (s *Server) getDatacenters(r *request) error {
 	names := []string{s.cfg.Datacenter}
 	if r.params.Has("index") && s.authorize(r, api.PermissionFind, anyID) == nil {
-		return s.serveQuery(r, query{topic: topicNothing, render: func(*request, *view) (result, error) { return result{value: names}, nil }})
+		return s.serveQuery(r, queryRoute{topic: topicNothing, render: func(*request, *view) (result, error) { return result{value: names}, nil }})
 	}
 	return s.writeStatus(r, names)
 }
@@ -119,7 +119,7 @@ func (f *frontend) getMembers(r *request) error {
 	if err != nil {
 		return err
 	}
-	v := f.mirror.viewTopic(r, query{topic: topicNodes})
+	v := f.mirror.viewTopic(r, queryRoute{topic: topicNodes})
 	for _, host := range v.hosts {
 		if n := host.node; n != nil && n.byAgent && n.shown.Node != f.self && !r.params.Has("wan") {
 			agent := memberOf(n.shown, false)

@@ -56,7 +56,7 @@ type backend interface {
 	defaultHost(r *request) string
 
 	// queryHandler returns the handler of a query.
-	queryHandler(q query) handler
+	queryHandler(q queryRoute) handler
 	// checkReadOptions refuses options that parseReadOptions tolerates.
 	checkReadOptions(params url.Values) error
 	// checkMirror returns an error if the mirror is too stale for a response. empty says that the

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 const (
@@ -192,9 +193,9 @@ func (m *mirror) reset() {
 }
 
 func (m *mirror) loadNamespace(ns string, put func(id string, l *lease.Lease)) {
-	for page := (registry.Page{More: true}); page.More; {
+	for page := (query.Page{More: true}); page.More; {
 		m.cfg.Node.View(func(r *registry.Replica, _ time.Duration) {
-			page, m.floor = r.List(registry.Query{NS: ns, After: page.Next, Limit: pageSize}), m.indexAt(r.Revision())
+			page, m.floor = r.Query().List(query.Query{NS: ns, After: page.Next, Limit: pageSize}), m.indexAt(r.Revision())
 		})
 		for _, l := range page.Leases {
 			if !strings.HasPrefix(l.ID, catalog.TimerPrefix) {

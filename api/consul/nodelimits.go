@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 const (
@@ -83,7 +84,7 @@ func (s *recordSizes) take(cfg *Config, bytes, most int) bool {
 	size := s.recent[cfg.Namespace]
 	if size == nil {
 		size = &recordSize{measured: time.Now()}
-		eachLease(cfg.Node, registry.Query{NS: cfg.recordNS()}, func(l *lease.Lease) { size.bytes += len(l.Spec.Address) })
+		eachLease(cfg.Node, query.Query{NS: cfg.recordNS()}, func(l *lease.Lease) { size.bytes += len(l.Spec.Address) })
 		if s.recent == nil {
 			s.recent = make(map[string]*recordSize)
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // A transaction of a node update ends with the record that reaches one of these limits.
@@ -126,7 +127,7 @@ func (n *nodeUpdate) plan() (*nodePlan, error) {
 	keys := append(slices.Collect(maps.Keys(n.records)), nodeKey)
 	if n.records[nodeKey] != nil { // its services follow it
 		keys = append(keys, p.Keys...)
-		eachLease(n.cfg.Node, registry.Query{NS: n.cfg.Namespace, Parent: n.machine.ID}, func(l *lease.Lease) {
+		eachLease(n.cfg.Node, query.Query{NS: n.cfg.Namespace, Parent: n.machine.ID}, func(l *lease.Lease) {
 			keys = append(keys, catalog.ServicePrefix+l.ID)
 		})
 	}
@@ -148,7 +149,7 @@ func (n *nodeUpdate) plan() (*nodePlan, error) {
 
 // addKeys adds the services whose records are children of a lease.
 func (p *nodePlan) addKeys(parent string, epoch uint64) {
-	eachLease(p.fence.cfg.Node, registry.Query{NS: p.fence.cfg.recordNS(), Parent: parent, Prefix: catalog.ServicePrefix}, func(l *lease.Lease) {
+	eachLease(p.fence.cfg.Node, query.Query{NS: p.fence.cfg.recordNS(), Parent: parent, Prefix: catalog.ServicePrefix}, func(l *lease.Lease) {
 		if l.Spec.Parent.Epoch == epoch {
 			p.Keys, p.bytes = append(p.Keys, l.ID), p.bytes+len(l.Spec.Address)
 		}
@@ -280,10 +281,10 @@ func (s *Server) commitNodePlan(ctx context.Context, p *nodePlan) error {
 }
 
 // eachLease calls f with the leases that match a query, and does not hold the lock of the replica.
-func eachLease(node Node, q registry.Query, f func(*lease.Lease)) {
+func eachLease(node Node, q query.Query, f func(*lease.Lease)) {
 	q.Limit = pageSize
-	for page := (registry.Page{More: true}); page.More; q.After = page.Next {
-		node.View(func(r *registry.Replica, _ time.Duration) { page = r.List(q) })
+	for page := (query.Page{More: true}); page.More; q.After = page.Next {
+		node.View(func(r *registry.Replica, _ time.Duration) { page = r.Query().List(q) })
 		for i := range page.Leases {
 			f(&page.Leases[i])
 		}

@@ -26,8 +26,8 @@ const (
 	foreignWait    = time.Second    // the longest wait for a foreign index; see backend.isForeign
 )
 
-// query is a route that answers from a source, and may block.
-type query struct {
+// queryRoute is a route that answers from a source, and may block.
+type queryRoute struct {
 	topic     topic                          // "" for the service that the path names
 	byID      bool                           // the path names one instance
 	own       bool                           // an agent answers from its own records
@@ -44,9 +44,9 @@ type source interface {
 	// check returns an error if the data is too stale for a response; see backend.checkMirror.
 	check(status api.Status, empty bool) error
 	// watch returns the position of a query's answer, for a client that has seen the index after.
-	watch(r *request, q query, after uint64) (position, error)
+	watch(r *request, q queryRoute, after uint64) (position, error)
 	// render returns a new answer. old is an outdated one to the same request, or nil.
-	render(r *request, q query, old *answer) (*answer, error)
+	render(r *request, q queryRoute, old *answer) (*answer, error)
 }
 
 // result is an answer before it is encoded.
@@ -69,7 +69,7 @@ type readOptions struct {
 var errStaleAndConsistent = badRequest("Cannot specify ?stale with ?consistent")
 
 // serveQuery answers a query from the mirror.
-func (f *frontend) serveQuery(r *request, q query) error {
+func (f *frontend) serveQuery(r *request, q queryRoute) error {
 	q.source = mirrorSource{f}
 	if q.topic == "" {
 		q.topic = serviceTopic(r.name)
@@ -101,7 +101,7 @@ func (f *frontend) serveQuery(r *request, q query) error {
 }
 
 // admitQuery authorizes a query, parses its options, and blocks if they ask for that.
-func (f *frontend) admitQuery(r *request, q query) (o readOptions, err error) {
+func (f *frontend) admitQuery(r *request, q queryRoute) (o readOptions, err error) {
 	if err := f.authorize(r, api.PermissionFind, anyID); err != nil {
 		return o, err
 	}
@@ -154,7 +154,7 @@ func (f *frontend) parseReadOptions(r *request) (o readOptions, err error) {
 }
 
 // blockQuery waits until the answer to a query is another than the client has, or the wait is over.
-func (f *frontend) blockQuery(r *request, q query, o readOptions) error {
+func (f *frontend) blockQuery(r *request, q queryRoute, o readOptions) error {
 	// A query that would be refused after the wait is refused at once.
 	a, _, err := f.findAnswer(r, q, o.after, f.cluster.Status())
 	if err != nil {
@@ -188,7 +188,7 @@ func (f *frontend) blockQuery(r *request, q query, o readOptions) error {
 	return f.authorize(r, api.PermissionFind, anyID) // the token may have been revoked
 }
 
-func (f *frontend) awaitChange(r *request, q query, o readOptions) error {
+func (f *frontend) awaitChange(r *request, q queryRoute, o readOptions) error {
 	timeout := time.NewTimer(o.wait)
 	defer timeout.Stop()
 	for {
@@ -261,7 +261,7 @@ func (r *request) setReadHeaders(index uint64, status api.Status, consistency st
 }
 
 // findAnswer returns the current answer to a query, if a node with that status may give it.
-func (f *frontend) findAnswer(r *request, q query, after uint64, status api.Status) (a *answer, kept bool, err error) {
+func (f *frontend) findAnswer(r *request, q queryRoute, after uint64, status api.Status) (a *answer, kept bool, err error) {
 	if err := q.source.check(status, false); err != nil {
 		return nil, false, err
 	}

@@ -47,7 +47,7 @@ func (f *frontend) writeHandlerOf(serve handler) http.HandlerFunc {
 }
 
 // queries are the routes that answer from the mirror, or from an agent's own records.
-var queries = map[string]query{
+var queries = map[string]queryRoute{
 	"catalog/nodes":                       {topic: topicNodes, render: listNodes},
 	"catalog/node/{name...}":              {topic: topicAll, part: (*mirror).copyNode, render: showNodeWithServiceMap},
 	"catalog/node-services/{name...}":     {topic: topicAll, part: (*mirror).copyNode, render: showNodeWithServiceList},

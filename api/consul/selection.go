@@ -99,7 +99,7 @@ func (m *mirror) carryOver(t topic, old, next *selection) (kept, fresh []*instan
 
 // refreshSelection brings the selection of a query up to date, and also returns a view without
 // instances, and the instance of each match. The caller has the turn for filters.
-func (f *frontend) refreshSelection(r *request, q query, after uint64) (next *selection, v *view, kept []*instance, err error) {
+func (f *frontend) refreshSelection(r *request, q queryRoute, after uint64) (next *selection, v *view, kept []*instance, err error) {
 	var (
 		m     = f.mirror
 		key   = r.cacheKey(0)
@@ -165,7 +165,7 @@ func (s *selection) summarize(seed maphash.Seed, instances []*instance, byListin
 
 // renderSelection renders what the filter of a query matches. The index of a listing often moves
 // while its body stays the same, so it reuses the body of old, which may be nil.
-func (f *frontend) renderSelection(r *request, q query, old *answer) (*answer, error) {
+func (f *frontend) renderSelection(r *request, q queryRoute, old *answer) (*answer, error) {
 	selected, v, instances, err := f.refreshSelection(r, q, 0)
 	if err != nil {
 		return nil, err

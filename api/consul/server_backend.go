@@ -77,7 +77,7 @@ func (s *Server) defaultHost(r *request) string {
 	return host
 }
 
-func (s *Server) queryHandler(q query) handler {
+func (s *Server) queryHandler(q queryRoute) handler {
 	return func(r *request) error { return s.serveQuery(r, q) }
 }
 

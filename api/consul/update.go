@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // errConflict says that a lease changed after an update had read it.
@@ -425,7 +426,7 @@ func (s *Server) removeRecord(ctx context.Context, key string) (found bool, err 
 // findCheckKey returns the key of the record that has a check, or "".
 func (s *Server) findCheckKey(onNode, id string) (key string) {
 	s.node.View(func(r *registry.Replica, _ time.Duration) {
-		for _, l := range r.List(registry.Query{NS: s.cfg.recordNS(), Tags: []string{catalog.CheckTag(onNode, id)}, Limit: 1}).Leases {
+		for _, l := range r.Query().List(query.Query{NS: s.cfg.recordNS(), Tags: []string{catalog.CheckTag(onNode, id)}, Limit: 1}).Leases {
 			key = l.ID
 		}
 	})

@@ -213,7 +213,7 @@ func (m *mirror) newView(t topic) *view {
 	return v
 }
 
-func (m *mirror) viewTopic(r *request, q query) (v *view) {
+func (m *mirror) viewTopic(r *request, q queryRoute) (v *view) {
 	m.read(func() {
 		if v = m.newView(q.topic); q.part != nil {
 			q.part(m, r, v)

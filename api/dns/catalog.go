@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 const (
@@ -118,8 +119,8 @@ var noNames = new(directory)
 func (c *catalog) readDirectory(ns string) (dir *directory, size int) {
 	dir = newDirectory()
 	for after := ""; ; {
-		var page []registry.ServiceCount
-		c.node.View(func(r *registry.Replica, _ time.Duration) { page = r.Services(ns, after, pageSize) })
+		var page []query.ServiceCount
+		c.node.View(func(r *registry.Replica, _ time.Duration) { page = r.Query().Services(ns, after, pageSize) })
 		for _, count := range page {
 			if !isOnlyRoom(count) {
 				dir.addName(count.Service)
@@ -160,24 +161,24 @@ func (c *catalog) findService(ns string, spellings []string) *service {
 
 // countService returns the counts of one service. Names are UTF-8, so no other one sorts
 // between before and name.
-func countService(r *registry.Replica, ns, name string) (registry.ServiceCount, bool) {
+func countService(r *registry.Replica, ns, name string) (query.ServiceCount, bool) {
 	last := len(name) - 1
 	before := name[:last] + string([]byte{name[last] - 1, 0xff})
-	if list := r.Services(ns, before, 1); len(list) == 1 && list[0].Service == name {
+	if list := r.Query().Services(ns, before, 1); len(list) == 1 && list[0].Service == name {
 		return list[0], true
 	}
-	return registry.ServiceCount{}, false
+	return query.ServiceCount{}, false
 }
 
 // isOnlyRoom reports whether a service is only a room, whose name its visitors may have chosen.
-func isOnlyRoom(c registry.ServiceCount) bool {
+func isOnlyRoom(c query.ServiceCount) bool {
 	return c.Tickets == c.Alive+c.Draining+c.Held || !params.Discoverable(c.Service)
 }
 
 // readInstances adds the listed instances of a service to svc.
 func (c *catalog) readInstances(svc *service, ns, name string) {
 	var spec lease.Spec
-	c.eachRow(registry.Query{NS: ns, Service: name}, func(row *registry.Row) {
+	c.eachRow(query.Query{NS: ns, Service: name}, func(row *query.Row) {
 		ready := row.State == lease.Alive
 		fallback := row.State == lease.Held && row.Resumes != lease.Draining && wire.IsFallback(row.HeldReason)
 		if svc.size++; !row.ByTicket() && (ready || fallback || c.listUnready) {
@@ -188,11 +189,11 @@ func (c *catalog) readInstances(svc *service, ns, name string) {
 }
 
 // eachRow visits the leases of a query. It locks the replica only while it copies a page.
-func (c *catalog) eachRow(q registry.Query, visit func(*registry.Row)) {
-	var rows []registry.Row
+func (c *catalog) eachRow(q query.Query, visit func(*query.Row)) {
+	var rows []query.Row
 	q.Limit = pageSize
-	for page := (registry.Page{More: true}); page.More; q.After = page.Next {
-		c.node.View(func(r *registry.Replica, mono time.Duration) { rows, page = r.Rows(q, mono, rows[:0]) })
+	for page := (query.Page{More: true}); page.More; q.After = page.Next {
+		c.node.View(func(r *registry.Replica, mono time.Duration) { rows, page = r.Query().Rows(q, mono, rows[:0]) })
 		for i := range rows {
 			visit(&rows[i])
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // This file reads the records of the Consul API: nodes, and the weights of services.
@@ -127,7 +128,7 @@ func (c *catalog) findNode(name string) (found *record, isParent bool) {
 func (c *catalog) readNodeNames() (dir *directory, size int) {
 	dir = newDirectory()
 	dir.addName(c.sharedName)
-	c.eachRow(registry.Query{NS: records.RecordNS(c.consulNamespace), Prefix: records.NodePrefix}, func(row *registry.Row) {
+	c.eachRow(query.Query{NS: records.RecordNS(c.consulNamespace), Prefix: records.NodePrefix}, func(row *query.Row) {
 		dir.addName(strings.Clone(records.IDOfKey(row.ID()))) // the id shares its memory with the record
 		size++
 	})
@@ -135,7 +136,7 @@ func (c *catalog) readNodeNames() (dir *directory, size int) {
 }
 
 // registrationOf names the lease of an instance that has a record, or is nil.
-func registrationOf(row *registry.Row, spec *lease.Spec) *core.Identity {
+func registrationOf(row *query.Row, spec *lease.Spec) *core.Identity {
 	if !records.IsMarked(&lease.Lease{Spec: *spec}) {
 		return nil
 	}

@@ -35,7 +35,7 @@ type version struct {
 // IDs returns the ids that may be jobs, by namespace. They are in no order, and may be repeated.
 func (l *Lister) IDs(view ledger.View) map[string][]string {
 	var pinged []core.Identity
-	view(func(r *registry.Replica, _ time.Duration) { pinged = r.PingedIdentities() })
+	view(func(r *registry.Replica, _ time.Duration) { pinged = r.Query().PingedIdentities() })
 
 	ids := map[string][]string{}
 	for _, who := range append(pinged, ledger.JobIDs(view)...) {

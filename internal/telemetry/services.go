@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 const (
@@ -94,7 +95,7 @@ func (s *Services) Observe(events []history.Event, recent bool) {
 			if l == nil || !l.Spec.IsInstance() {
 				continue
 			}
-			t := registry.ServiceTrace{NS: l.NS, Service: l.Spec.Service, Pinged: l.Spec.Pinged, Seen: e.At, Expired: e.Type == history.EventExpired}
+			t := query.ServiceTrace{NS: l.NS, Service: l.Spec.Service, Pinged: l.Spec.Pinged, Seen: e.At, Expired: e.Type == history.EventExpired}
 			t.Failed = e.EndRecord != nil && (e.EndRecord.Failed || e.EndRecord.Cause == lease.CauseEvicted)
 			t.Job = !incident.Serves("", incident.Lease{Service: t.Service, Pinged: l.Spec.Pinged, Addressed: l.Spec.Address != "" || l.Spec.Port != 0})
 			switch one := s.note(t, !s.queued); {
@@ -110,7 +111,7 @@ func (s *Services) Observe(events []history.Event, recent bool) {
 
 // note records that a service had an instance. It returns the series, which it adds if that
 // is allowed and there is a place, or nil.
-func (s *Services) note(t registry.ServiceTrace, mayAdd bool) *series {
+func (s *Services) note(t query.ServiceTrace, mayAdd bool) *series {
 	one := s.listed[serviceName{t.NS, t.Service}]
 	switch {
 	case one != nil:
@@ -172,7 +173,7 @@ func (s *Services) locked(f func(r *registry.Replica)) {
 // It copies these services under the locks and sorts them without.
 func (s *Services) refresh() {
 	var (
-		found []registry.ServiceTrace
+		found []query.ServiceTrace
 		now   int64
 	)
 	troubled, open := s.troubledServices()
@@ -183,14 +184,14 @@ func (s *Services) refresh() {
 			s.makePlaces(r, now)
 		}
 		if s.reload || s.queued && len(s.listed) < s.limit {
-			found = r.LiveServices()
+			found = r.Query().LiveServices()
 		}
 		if s.reload {
-			found, s.reload = r.AppendEndedInstances(found), false
+			found, s.reload = r.Query().AppendEndedInstances(found), false
 		}
 	})
-	sorting.Func(found, func(a, b registry.ServiceTrace) int { return cmp.Compare(a.Epoch, b.Epoch) })
-	found = slices.DeleteFunc(found, func(t registry.ServiceTrace) bool { return isOld(t.Seen, now) })
+	sorting.Func(found, func(a, b query.ServiceTrace) int { return cmp.Compare(a.Epoch, b.Epoch) })
+	found = slices.DeleteFunc(found, func(t query.ServiceTrace) bool { return isOld(t.Seen, now) })
 	for part := range slices.Chunk(append(troubled, found...), lookupsPerLock) {
 		s.mu.Lock()
 		s.add(part)
@@ -199,24 +200,24 @@ func (s *Services) refresh() {
 	s.locked(func(r *registry.Replica) {
 		if s.queued && !s.reload && len(s.listed) < s.limit {
 			s.queued = false
-			s.add(r.LiveServices()) // some may have registered in the meantime
+			s.add(r.Query().LiveServices()) // some may have registered in the meantime
 		}
 	})
 }
 
 // troubledServices returns the services with an open incident, as a list and as a set.
-func (s *Services) troubledServices() (list []registry.ServiceTrace, set map[serviceName]bool) {
+func (s *Services) troubledServices() (list []query.ServiceTrace, set map[serviceName]bool) {
 	set = map[serviceName]bool{}
 	for _, in := range s.incidents().Open {
 		if name := (serviceName{in.NS, in.Service}); mayName(in) {
-			t := registry.ServiceTrace{NS: in.NS, Service: in.Service, Seen: int64(in.Since), Failed: true, Job: !lostInstance(in)}
+			t := query.ServiceTrace{NS: in.NS, Service: in.Service, Seen: int64(in.Since), Failed: true, Job: !lostInstance(in)}
 			list, set[name] = append(list, t), true
 		}
 	}
 	return list, set
 }
 
-func (s *Services) add(found []registry.ServiceTrace) {
+func (s *Services) add(found []query.ServiceTrace) {
 	for _, t := range found {
 		s.note(t, true)
 	}

@@ -279,12 +279,12 @@ func BenchmarkServices(b *testing.B) {
 	})
 	b.Run("refill-under-lock", func(b *testing.B) {
 		for b.Loop() {
-			n.Replica.LiveServices()
+			n.Replica.Query().LiveServices()
 		}
 	})
 	b.Run("reload-under-lock", func(b *testing.B) {
 		for b.Loop() {
-			n.Replica.AppendEndedInstances(n.Replica.LiveServices())
+			n.Replica.Query().AppendEndedInstances(n.Replica.Query().LiveServices())
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/presence"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // ownerOracle knows who is online, and when the others were last seen.
@@ -103,7 +104,7 @@ func (o *ownerOracle) checkReads(n *node) {
 			o.w.fail("owners: %s says that %s is %+v, want %+v", n.name, owner, got, want)
 		}
 		o.checkList(n, "devices of "+owner, n.replica.Presence().Devices(ns, owner), func(l *leaseModel) bool { return g.deviceOwner(l) == owner })
-		page := n.replica.List(registry.Query{NS: ns, Owner: owner, Limit: ids})
+		page := n.replica.Query().List(query.Query{NS: ns, Owner: owner, Limit: ids})
 		o.checkList(n, "leases of "+owner, page.Leases, func(l *leaseModel) bool { return l.spec.Owner == owner })
 	}
 	o.checkCount(n, "", presence.Count{Leases: g.live, Owners: online})

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // watchers is the number of watchers.
@@ -107,13 +108,13 @@ func (v *watcher) checkEvent(n *node, ev *history.Event) {
 func (v *watcher) startAgain(n *node) {
 	v.w.report.Compacted++
 	v.cursor = n.replica.Revision()
-	v.epochs = v.epochsOf(n.replica.List(registry.Query{NS: ns, Limit: ids}))
+	v.epochs = v.epochsOf(n.replica.Query().List(query.Query{NS: ns, Limit: ids}))
 	if lived := v.w.oracle.events.livedAt(v.cursor); v.epochs != lived {
 		v.w.fail("promise 7: %s lists the epochs %v at revision %d, want %v", n.name, v.epochs, v.cursor, lived)
 	}
 }
 
-func (v *watcher) epochsOf(page registry.Page) (epochs [ids]uint64) {
+func (v *watcher) epochsOf(page query.Page) (epochs [ids]uint64) {
 	for i := range page.Leases {
 		epochs[v.w.clientIndex(page.Leases[i].ID)] = page.Leases[i].Epoch
 	}
@@ -129,7 +130,7 @@ func (v *watcher) checkPastList(n *node) {
 			revision = s.events[revision%count].Revision
 		}
 	}
-	page, kept := n.replica.ListAt(registry.Query{NS: ns, Limit: ids}, revision)
+	page, kept := n.replica.Query().ListAt(query.Query{NS: ns, Limit: ids}, revision)
 	lived := v.w.oracle.events.livedAt(revision)
 	switch {
 	case kept != (revision >= forgotten):

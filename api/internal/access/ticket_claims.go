@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -70,7 +71,7 @@ func (g *Guard) AuthorizeOwnID(who Caller, permission, id string) error {
 	}
 
 	var closed bool
-	g.node.View(func(r *registry.Replica, _ time.Duration) { closed = r.IsClosedToTickets(who.DefaultNS(), id) })
+	g.node.View(func(r *registry.Replica, _ time.Duration) { closed = r.Query().IsClosedToTickets(who.DefaultNS(), id) })
 	if closed {
 		why := fmt.Sprintf("cannot use the id %s, which a token has registered with a port or without the ticket's owner: use another id", problem.Quote(id))
 		return g.forbid(who, permission, who.DefaultNS(), id, denial{text: why})
@@ -150,7 +151,7 @@ func (g *Guard) AuthorizeWatch(who Caller, f *watch.Filter) error {
 
 // AuthorizeList checks the query of a list, after Authorize has admitted its namespace. It limits
 // a ticket's query to personal leases.
-func (g *Guard) AuthorizeList(who Caller, q *registry.Query) error {
+func (g *Guard) AuthorizeList(who Caller, q *query.Query) error {
 	q.Personal = who.HasTicket()
 	if t := who.ticket(); t == nil || q.Owner == t.Owner || who.Token.coversID(q.Prefix) {
 		return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // maxListSteps bounds the work for one page in a namespace that is mostly presence.
@@ -90,17 +91,17 @@ func (f *Feed) readPage(at place) listed {
 	page := wire.Catalog{Entries: []wire.CatalogEntry{}, More: true}
 	var (
 		size  tally
-		rows  []registry.Row
+		rows  []query.Row
 		lease lease.Lease // reused, since most are presence
 	)
 	for step := 0; step < maxListSteps && page.More && !size.fillsPage(); step++ {
-		q := registry.Query{NS: catalog.RecordNS(at.ns), After: at.after, Limit: viewStep}
+		q := query.Query{NS: catalog.RecordNS(at.ns), After: at.after, Limit: viewStep}
 		if at.leases {
 			q.NS = at.ns
 		}
-		var found registry.Page
+		var found query.Page
 		f.node.View(func(r *registry.Replica, mono time.Duration) {
-			rows, found = r.Rows(q, mono, rows[:0])
+			rows, found = r.Query().Rows(q, mono, rows[:0])
 			if page.FirstRevision = r.IndexOrigin(); step == 0 {
 				page.Revision = r.Revision()
 			}

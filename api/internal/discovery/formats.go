@@ -14,8 +14,8 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // targetOf returns host:port of a lease, or false if nobody can connect to it. An address is
@@ -48,7 +48,7 @@ type prometheusFormat struct {
 // labelPrefix begins every label, so that no lease can set one that steers a scrape.
 const labelPrefix = "__meta_rollcall_"
 
-func (f *prometheusFormat) addLease(row *registry.Row, spec *lease.Spec) int {
+func (f *prometheusFormat) addLease(row *query.Row, spec *lease.Spec) int {
 	target, ok := targetOf(spec)
 	if !ok {
 		return len(f.body)
@@ -151,7 +151,7 @@ const (
 	traefikServerBegin  = `{"url":`
 )
 
-func (f *traefikFormat) addLease(row *registry.Row, spec *lease.Spec) int {
+func (f *traefikFormat) addLease(row *query.Row, spec *lease.Spec) int {
 	target, ok := targetOf(spec)
 	if !ok || row.Service == "" {
 		return f.size

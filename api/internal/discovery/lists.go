@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // Server serves the routes under /v1/sd.
@@ -55,7 +56,7 @@ var (
 type targetFormat interface {
 	// addLease adds a lease, and returns the approximate size of the list in bytes. Leases come
 	// in the order of their ids. spec is valid only during the call.
-	addLease(row *registry.Row, spec *lease.Spec) (size int)
+	addLease(row *query.Row, spec *lease.Spec) (size int)
 	// finishList returns the body, and whether it has no target.
 	finishList() (body []byte, empty bool)
 }
@@ -86,12 +87,12 @@ func (s *Server) readListPoint() (p listPoint) {
 }
 
 // targetQuery decodes the filters of a request under /v1/sd. answerTargets returns their problem.
-func targetQuery(r *exchange.Request) registry.Query {
-	return registry.Query{NS: r.NS, Service: r.Query.Text(params.Service, params.IsName), Tags: r.Query.Tags(), States: r.Query.States()}
+func targetQuery(r *exchange.Request) query.Query {
+	return query.Query{NS: r.NS, Service: r.Query.Text(params.Service, params.IsName), Tags: r.Query.Tags(), States: r.Query.States()}
 }
 
 // answerTargets answers with all leases that match q, except those of tickets and of rooms of free text.
-func (s *Server) answerTargets(ctx context.Context, r *exchange.Request, q registry.Query, format targetFormat) (exchange.Response, error) {
+func (s *Server) answerTargets(ctx context.Context, r *exchange.Request, q query.Query, format targetFormat) (exchange.Response, error) {
 	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
 	}
@@ -126,16 +127,16 @@ func (s *Server) answerTargets(ctx context.Context, r *exchange.Request, q regis
 
 // makeTargetList reads the leases page by page, and encodes them while the replica is not
 // locked. A lease that matches throughout is listed exactly once.
-func (s *Server) makeTargetList(q registry.Query, format targetFormat) *targetList {
+func (s *Server) makeTargetList(q query.Query, format targetFormat) *targetList {
 	list := &targetList{listPoint: s.readListPoint()}
 	var (
-		rows  []registry.Row
+		rows  []query.Row
 		spec  lease.Spec
 		count int
 	)
 	q.Limit = wire.MaxLimit
-	for page := (registry.Page{More: true}); page.More; q.After = page.Next {
-		s.Node.View(func(r *registry.Replica, mono time.Duration) { rows, page = r.Rows(q, mono, rows[:0]) })
+	for page := (query.Page{More: true}); page.More; q.After = page.Next {
+		s.Node.View(func(r *registry.Replica, mono time.Duration) { rows, page = r.Query().Rows(q, mono, rows[:0]) })
 		for i := range rows {
 			if rows[i].ByTicket() || !params.Discoverable(rows[i].Service) {
 				continue

@@ -169,7 +169,7 @@ func TestCountsAreExactWhileLeasesChange(t *testing.T) {
 					w.apply(w.command(verb, id))
 				}
 			}
-			c := w.Replica.Services("default", "", 1)[0]
+			c := w.Replica.Query().Services("default", "", 1)[0]
 			want, views = wire.Service{Alive: c.Alive, Draining: c.Draining}, views+1
 			w.View(f)
 		}, noIncidents, nil)

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // describedAtOnce is how many ids are described in one view.
@@ -16,7 +17,7 @@ const describedAtOnce = 4
 
 // Query asks for one page of the ids of a namespace.
 type Query struct {
-	registry.Selection
+	query.Selection
 	States        []State // none for all
 	SinceMS       int64   // start of the periods; ids that left before it are not listed
 	Offset, Limit int
@@ -49,12 +50,12 @@ func List(s *scan.Scan, q *Query) wire.Instances {
 		if at := r.History().LastDropped(); at > q.SinceMS {
 			list.Window.KeptSince = wire.Time(at)
 		}
-		most = r.IDCount()
+		most = r.Query().IDCount()
 		return false
 	})
 	top.Reserve(most)
-	isRecent := func(b *registry.Brief) bool { return StateOf(b.Standing) != Left || b.EndedAt >= q.SinceMS }
-	s.EachID(&registry.IDScan{Selection: q.Selection, WantsEnd: isRecent}, func(b *registry.Brief) {
+	isRecent := func(b *query.Brief) bool { return StateOf(b.Standing) != Left || b.EndedAt >= q.SinceMS }
+	s.EachID(&query.IDScan{Selection: q.Selection, WantsEnd: isRecent}, func(b *query.Brief) {
 		state := StateOf(b.Standing)
 		if !isRecent(b) || !q.keeps(b) {
 			return
@@ -79,7 +80,7 @@ func List(s *scan.Scan, q *Query) wire.Instances {
 	return list
 }
 
-func (q *Query) keeps(b *registry.Brief) bool {
+func (q *Query) keeps(b *query.Brief) bool {
 	if q.Keep == nil {
 		return true
 	}
@@ -92,7 +93,7 @@ func (q *Query) lists(s State) bool { return len(q.States) == 0 || slices.Contai
 
 // listsUnderParent reports whether the line of its parent stands for a child. It does not for one
 // that needs attention for a reason of its own.
-func (q *Query) listsUnderParent(b *registry.Brief, state State) bool {
+func (q *Query) listsUnderParent(b *query.Brief, state State) bool {
 	if b.Parent.State == 0 || q.Keep != nil && q.Service == nil { // Keep may have left out the parent
 		return false
 	}

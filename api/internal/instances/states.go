@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // State is a value of wire.Instance.State. Lists have them in this order, with the three kinds of
@@ -40,7 +41,7 @@ func ParseStates(name string) []State {
 }
 
 // StateOf returns the state of an id.
-func StateOf(b registry.Standing) State {
+func StateOf(b query.Standing) State {
 	switch {
 	case b.Failed:
 		return Failed

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/lock"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // This file finds the checks that fail or warn now, whatever has become of their incidents.
@@ -114,7 +115,7 @@ func (n *namespace) checkedThing(l *lease.Lease) (key, bool) {
 
 // noteChecks gives a notice to each thing that has a bad check. Of several checks, it names the first.
 func (n *namespace) noteChecks() {
-	n.visitLeases(registry.Query{NS: n.name, States: []lease.State{lease.Draining}}, func(l *lease.Lease) {
+	n.visitLeases(query.Query{NS: n.name, States: []lease.State{lease.Draining}}, func(l *lease.Lease) {
 		if _, isBad := badCheckOfLease(l); isBad {
 			n.noteCheckOf(l)
 		}
@@ -200,14 +201,14 @@ func (s *Snapshot) lease(ns, id string) (l lease.Lease) {
 }
 
 // visitLeases visits the live leases that match a query, while the replica is not locked. It reuses the lease.
-func (n *namespace) visitLeases(q registry.Query, visit func(*lease.Lease)) {
-	var rows []registry.Row
+func (n *namespace) visitLeases(q query.Query, visit func(*lease.Lease)) {
+	var rows []query.Row
 	var l lease.Lease
 	q.Limit = stepSize
 
-	for page := (registry.Page{More: true}); page.More; runtime.Gosched() { // renewals go first
+	for page := (query.Page{More: true}); page.More; runtime.Gosched() { // renewals go first
 		q.After = page.Next
-		n.view(func(r *registry.Replica, mono time.Duration) { rows, page = r.Rows(q, mono, rows[:0]) })
+		n.view(func(r *registry.Replica, mono time.Duration) { rows, page = r.Query().Rows(q, mono, rows[:0]) })
 
 		for i := range rows {
 			rows[i].CopyTo(&l)

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // maxIncidents limits the incidents of a description.
@@ -109,7 +110,7 @@ func (n *namespace) isRelated(in *incident.Incident, k key) bool {
 func (n *namespace) agentOf(machine string) *wire.Agent {
 	var spec lease.Spec
 	var known bool
-	if n.read(func(r *registry.Replica) { spec, known = r.LatestSpec(n.name, catalog.MachineID(machine)) }); !known {
+	if n.read(func(r *registry.Replica) { spec, known = r.Query().LatestSpec(n.name, catalog.MachineID(machine)) }); !known {
 		return nil
 	}
 
@@ -131,7 +132,7 @@ func (n *namespace) catalogRecord(machine string) (record lease.Lease) {
 		if record, found = r.Leases().Get(catalog.RecordNS(n.name), catalog.NodeKey(machine)); found {
 			return
 		}
-		for _, l := range r.List(registry.Query{NS: catalog.RecordNS(n.name), Tags: []string{catalog.NodeTag(machine)}, Limit: 1}).Leases {
+		for _, l := range r.Query().List(query.Query{NS: catalog.RecordNS(n.name), Tags: []string{catalog.NodeTag(machine)}, Limit: 1}).Leases {
 			record = l
 		}
 	})
@@ -182,10 +183,10 @@ func (n *namespace) checksIn(l *lease.Lease, instance string) (checks []wire.Thi
 // idsOf returns the name of an owner, and the ids that it has or whose end records are kept.
 func (n *namespace) idsOf(owner string) []string {
 	ids := []string{owner}
-	scan := &registry.IDScan{Selection: registry.Selection{NS: n.name, Owner: owner}}
-	var found []registry.Brief
+	scan := &query.IDScan{Selection: query.Selection{NS: n.name, Owner: owner}}
+	var found []query.Brief
 	for more := true; more; runtime.Gosched() { // renewals go first
-		n.read(func(r *registry.Replica) { found, more = r.ScanIDs(scan, found[:0]) })
+		n.read(func(r *registry.Replica) { found, more = r.Query().ScanIDs(scan, found[:0]) })
 		for i := range found {
 			ids = append(ids, found[i].ID)
 		}

@@ -10,23 +10,24 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // readHosts returns the hosts of the live and the former agents.
 func (n *namespace) readHosts() *incident.AgentHosts {
 	hosts := new(incident.AgentHosts)
-	scan := &registry.IDScan{Selection: registry.Selection{NS: n.name, Service: new(catalog.AgentService)}}
-	var found []registry.Brief
+	scan := &query.IDScan{Selection: query.Selection{NS: n.name, Service: new(catalog.AgentService)}}
+	var found []query.Brief
 	for more := n.Services.Others(n.name).HasMachines; more; runtime.Gosched() { // renewals go first
 		n.read(func(r *registry.Replica) {
-			found, more = r.ScanIDs(scan, found[:0])
+			found, more = r.Query().ScanIDs(scan, found[:0])
 			for i := range found {
 				var end lease.EndRecord
 				id := found[i].ID
 				if r.Leases().EpochOf(n.name, id) == 0 {
 					end, _ = r.History().EndRecord(n.name, id)
 				}
-				if spec, _ := r.LatestSpec(n.name, id); catalog.MachineName(id) != "" {
+				if spec, _ := r.Query().LatestSpec(n.name, id); catalog.MachineName(id) != "" {
 					hosts.Add(n.name, catalog.MachineName(id), spec.MetaValue(hostname.MetaKey), end.At)
 				}
 			}
@@ -75,7 +76,7 @@ func (s *Snapshot) locate(things []wire.Thing) {
 
 func (n *namespace) nameMachine(instance *wire.Thing) {
 	var spec lease.Spec
-	n.read(func(r *registry.Replica) { spec, _ = r.LatestSpec(n.name, instance.Name) })
+	n.read(func(r *registry.Replica) { spec, _ = r.Query().LatestSpec(n.name, instance.Name) })
 	if catalog.MachineName(spec.Parent.ID) != "" {
 		return
 	}

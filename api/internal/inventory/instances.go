@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // This file has the things that are one lease: instances and machines.
@@ -32,7 +33,7 @@ func ofID(r *registry.Replica, ns, id string) (t wire.Thing, kind string) {
 	if lives {
 		t.State, t.Since, t.Reason = liveState(r, &l)
 	} else if end, ended := r.History().EndRecord(ns, id); ended {
-		l.Spec, _ = r.LatestSpec(ns, id)
+		l.Spec, _ = r.Query().LatestSpec(ns, id)
 		t.Since = wire.Time(end.At)
 		t.State, t.Reason = endState(&end, &l.Spec)
 	} else {
@@ -93,7 +94,7 @@ func isLone(t *wire.Thing) bool {
 }
 
 func loneKeys(r *registry.Replica, ns, after string, _ *Query) (keys []string, next string) {
-	return r.ScanLoneIDs(ns, after)
+	return r.Query().ScanLoneIDs(ns, after)
 }
 
 func findMachine(r *registry.Replica, ns, name string) (wire.Thing, bool) {
@@ -125,11 +126,11 @@ func (n *namespace) readMachines() (things []wire.Thing) {
 	}
 
 	seen := map[string]bool{}
-	scan := &registry.IDScan{Selection: registry.Selection{NS: n.name, Service: new(catalog.AgentService)}}
-	var found []registry.Brief
+	scan := &query.IDScan{Selection: query.Selection{NS: n.name, Service: new(catalog.AgentService)}}
+	var found []query.Brief
 	for more := true; more; runtime.Gosched() { // renewals go first
 		n.read(func(r *registry.Replica) {
-			found, more = r.ScanIDs(scan, found[:0])
+			found, more = r.Query().ScanIDs(scan, found[:0])
 			for i := range found {
 				t, ok := findMachine(r, n.name, catalog.MachineName(found[i].ID))
 				if ok && t.State == thing.Dead {

@@ -55,7 +55,7 @@ func LockName(r *registry.Replica, ns, key string) string {
 		first = r.Locks().Status(ns, key, 0).Blocked[0].ID
 	}
 
-	spec, _ := r.LatestSpec(ns, first)
+	spec, _ := r.Query().LatestSpec(ns, first)
 	return LockNameIn(first, &spec)
 }
 
@@ -89,7 +89,7 @@ func findLock(r *registry.Replica, ns, key string) (wire.Thing, bool) {
 		t.Reason += fmt.Sprintf(", %d waiting", usage.Waiters)
 	}
 
-	spec, _ := r.LatestSpec(ns, first)
+	spec, _ := r.Query().LatestSpec(ns, first)
 	t.Name = incident.LockNameOf(first, spec.MetaValue(lockname.MetaKey))
 	return t, true
 }

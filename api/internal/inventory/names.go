@@ -53,7 +53,7 @@ func (s *Snapshot) Named(ns, name string) (things []wire.Thing) {
 // holderOf returns the machine, the lock or the owner that the lease of an id stands for.
 func (n *namespace) holderOf(id string) (k key, known bool) {
 	n.read(func(r *registry.Replica) {
-		spec, found := r.LatestSpec(n.name, id)
+		spec, found := r.Query().LatestSpec(n.name, id)
 		switch kind := incident.KindOf(id, rulesOf(&spec)); {
 		case kind == thing.Machine:
 			k, known = key{kind, catalog.MachineName(id)}, true

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // partNames collects the names of one page of parts from several sorted sources.
@@ -30,9 +31,9 @@ func (p *partNames) stopAt(name string) {
 }
 
 // addLeases adds the ids of the next live leases that match.
-func (p *partNames) addLeases(r *registry.Replica, q registry.Query, isPart func(*lease.Lease) bool) {
+func (p *partNames) addLeases(r *registry.Replica, q query.Query, isPart func(*lease.Lease) bool) {
 	q.After, q.Limit = p.After, p.Limit
-	found := r.List(q)
+	found := r.Query().List(q)
 	for i := range found.Leases {
 		if isPart(&found.Leases[i]) {
 			p.names = append(p.names, found.Leases[i].ID)
@@ -96,16 +97,16 @@ func missedParts(k key, incidents []*incident.Incident) map[string]*incident.Fai
 func (n *namespace) addPartNames(r *registry.Replica, k key, p *partNames) {
 	switch k.kind {
 	case thing.Service:
-		p.addLeases(r, registry.Query{NS: n.name, Service: k.name}, func(l *lease.Lease) bool { return Serves(l.ID, &l.Spec) })
+		p.addLeases(r, query.Query{NS: n.name, Service: k.name}, func(l *lease.Lease) bool { return Serves(l.ID, &l.Spec) })
 
 	case thing.Machine:
 		runsThere := func(l *lease.Lease) bool {
 			kind := incident.KindOf(l.ID, rulesOf(&l.Spec))
 			return kind == thing.Instance || kind == thing.Job
 		}
-		p.addLeases(r, registry.Query{NS: n.name, Parent: catalog.MachineID(k.name)}, runsThere)
+		p.addLeases(r, query.Query{NS: n.name, Parent: catalog.MachineID(k.name)}, runsThere)
 		if host := n.soleHost(r, k.name); host != nil {
-			p.addLeases(r, registry.Query{NS: n.name, Meta: host}, runsThere)
+			p.addLeases(r, query.Query{NS: n.name, Meta: host}, runsThere)
 		}
 
 	case thing.Room:
@@ -115,7 +116,7 @@ func (n *namespace) addPartNames(r *registry.Replica, k key, p *partNames) {
 		if !r.Presence().Of(n.name, k.name).Online { // an invisible one must look offline
 			return
 		}
-		for _, l := range r.List(registry.Query{NS: n.name, Owner: k.name, Limit: wire.MaxLimit}).Leases {
+		for _, l := range r.Query().List(query.Query{NS: n.name, Owner: k.name, Limit: wire.MaxLimit}).Leases {
 			if l.Spec.Service != "" && l.ID != k.name {
 				p.names = append(p.names, l.Spec.Service)
 			}
@@ -128,10 +129,10 @@ func (n *namespace) addPartNames(r *registry.Replica, k key, p *partNames) {
 // same host name, as in a fleet whose machines are all called raspberrypi.
 func (n *namespace) soleHost(r *registry.Replica, machine string) []lease.Pair {
 	id := catalog.MachineID(machine)
-	spec, _ := r.LatestSpec(n.name, id)
+	spec, _ := r.Query().LatestSpec(n.name, id)
 	host := []lease.Pair{{Key: hostname.MetaKey, Value: spec.MetaValue(hostname.MetaKey)}}
 
-	agents := r.List(registry.Query{NS: n.name, Service: catalog.AgentService, Meta: host, Limit: 2}).Leases
+	agents := r.Query().List(query.Query{NS: n.name, Service: catalog.AgentService, Meta: host, Limit: 2}).Leases
 	if host[0].Value == "" || slices.ContainsFunc(agents, func(l lease.Lease) bool { return l.ID != id }) {
 		return nil
 	}

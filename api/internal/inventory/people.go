@@ -68,7 +68,7 @@ func nameInProfile(profile string) string {
 }
 
 func roomKeys(r *registry.Replica, ns, after string, _ *Query) (keys []string, next string) {
-	services := r.Services(ns, after, stepSize)
+	services := r.Query().Services(ns, after, stepSize)
 	for i := range services {
 		if services[i].Owners == 0 {
 			continue

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // This file finds the services that a deploy has left smaller. Rule 5 withdraws their warnings, because it can only
@@ -102,13 +103,13 @@ func (n *namespace) sizeBefore(in *incident.Incident, f *incident.Failure) int {
 	n.work.Add(1)
 	n.read(func(r *registry.Replica) {
 		events = r.History().EventsOf(n.name, f.ID, 0, eventsOfALife)
-		spec, known = r.LatestSpec(n.name, f.ID)
+		spec, known = r.Query().LatestSpec(n.name, f.ID)
 		if known {
 			return
 		}
 
 		// Its end record is gone, so a live instance stands in for it.
-		for _, l := range r.List(registry.Query{NS: n.name, Service: service, Limit: 1}).Leases {
+		for _, l := range r.Query().List(query.Query{NS: n.name, Service: service, Limit: 1}).Leases {
 			spec = l.Spec
 		}
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // The next snapshot scans a small catalog again, and reuses the suspects of a large one. The cluster's limit on
@@ -47,7 +48,7 @@ func (n *namespace) scanCatalog() *suspects {
 	s := &suspects{keys: map[string]bool{}}
 	n.read(func(r *registry.Replica) { s.mark, s.revision = r.History().Mark(), r.Revision() })
 
-	n.visitLeases(registry.Query{NS: catalog.RecordNS(n.name)}, func(stored *lease.Lease) {
+	n.visitLeases(query.Query{NS: catalog.RecordNS(n.name)}, func(stored *lease.Lease) {
 		s.records++
 		s.update(stored.ID, stored)
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -153,13 +154,13 @@ func (s *Service) EndRecordOf(epoch uint64) (certificate *lease.EndRecord) {
 // ViewPage calls f with a page as of a revision. When much has happened since, it takes
 // several short views of the replica, so that writes do not wait for long. The error is
 // a [watch.CompactedError].
-func (s *Service) ViewPage(q registry.Query, revision uint64, f func(page *registry.Page, replica *registry.Replica, mono time.Duration)) (err error) {
-	at := registry.NewPageAt(q, revision)
+func (s *Service) ViewPage(q query.Query, revision uint64, f func(page *query.Page, replica *registry.Replica, mono time.Duration)) (err error) {
+	at := query.NewPageAt(q, revision)
 	for done := false; !done && err == nil; {
 		s.Node.View(func(replica *registry.Replica, mono time.Duration) {
-			var page registry.Page
+			var page query.Page
 			var kept bool
-			if page, done, kept = replica.StepAt(at); !kept {
+			if page, done, kept = replica.Query().StepAt(at); !kept {
 				err = &watch.CompactedError{After: revision, Oldest: replica.History().OldestEvent()}
 			} else if done {
 				f(&page, replica, mono)

@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // PageCursor is the position at which the next page of a list begins: after a name, in a
@@ -89,7 +89,7 @@ func (q ListKey) With(texts ...string) ListKey {
 }
 
 // FilterKey returns the canonical form of the filters of a list of leases.
-func FilterKey(q *registry.Query) ListKey {
+func FilterKey(q *query.Query) ListKey {
 	ask := ListKey("alive").With(q.NS, q.Service, q.Prefix).With(q.Tags...)
 	for _, p := range q.Meta {
 		ask = ask.With(p.Key, p.Value)

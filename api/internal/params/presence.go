@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // nested reads the members of an object inside the body. Their problem becomes one of that name.
@@ -121,8 +122,8 @@ func (f *Members) Lookup() wire.Lookup {
 }
 
 // ListQuery takes the members of a session's request for a list. Its cursor is an id.
-func (f *Members) ListQuery(ns string) registry.Query {
-	q := registry.Query{NS: ns, Limit: wire.DefaultLimit}
+func (f *Members) ListQuery(ns string) query.Query {
+	q := query.Query{NS: ns, Limit: wire.DefaultLimit}
 	q.Service, _ = f.Text(Service, IsService)
 	q.Prefix, _ = f.Text(Prefix, IsPrefix)
 	q.Owner, _ = f.Text(Owner, IsOwner)

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -171,9 +172,9 @@ func (r *room) nextRoster() (next *roster, upTo uint64, err error) {
 
 // visit calls f with the leases of an owner in the room, or with all for "". It locks the replica for one page at a time.
 func (r *room) visit(owner string, f func(*lease.Lease)) {
-	for page := (registry.Page{More: true}); page.More && !r.failed(); {
-		q := registry.Query{NS: r.ns, Service: r.service, Owner: owner, Personal: true, After: page.Next, Limit: wire.MaxLimit}
-		r.node.View(func(replica *registry.Replica, _ time.Duration) { page = replica.List(q) })
+	for page := (query.Page{More: true}); page.More && !r.failed(); {
+		q := query.Query{NS: r.ns, Service: r.service, Owner: owner, Personal: true, After: page.Next, Limit: wire.MaxLimit}
+		r.node.View(func(replica *registry.Replica, _ time.Duration) { page = replica.Query().List(q) })
 		for i := range page.Leases {
 			f(&page.Leases[i])
 		}

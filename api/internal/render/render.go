@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/presence"
+	"github.com/rollcall/rollcall/registry/query"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -246,7 +247,7 @@ func Renewed(id string, epoch, seq uint64, result *registry.BeatResult, revision
 }
 
 // Services returns the counts of services.
-func Services(counts []registry.ServiceCount) []wire.Service {
+func Services(counts []query.ServiceCount) []wire.Service {
 	shown := make([]wire.Service, len(counts))
 	for i, c := range counts {
 		shown[i] = wire.Service{

@@ -10,8 +10,8 @@ import (
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/rtt"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // leaseColumn is a field of wire.Lease.
@@ -51,7 +51,7 @@ func columnsOf(fields []string) []leaseColumn {
 
 // Rows is a page of rows from the registry. Its memory is pooled.
 type Rows struct {
-	List []registry.Row
+	List []query.Row
 
 	// The row that AppendJSON is writing.
 	lease    lease.Lease
@@ -99,7 +99,7 @@ const (
 	wholeSize = 440 // of a lease
 	fieldSize = 48
 
-	typicalRow = 256 // not in JSON, but by registry.Row.Size
+	typicalRow = 256 // not in JSON, but by query.Row.Size
 )
 
 // Size estimates the size in JSON of a page with these fields, nil for all.
@@ -131,7 +131,7 @@ func (l *Rows) Fit(from, bytes int) (left int, cut bool) {
 }
 
 // extraSize returns how much larger than wholeSize a row is, unless it is typical.
-func (l *Rows) extraSize(row *registry.Row) int {
+func (l *Rows) extraSize(row *query.Row) int {
 	if row.Size() <= typicalRow {
 		return 0
 	}

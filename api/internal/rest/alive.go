@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // Lists serves the lists of leases, services and events.
@@ -33,7 +34,7 @@ func NewLists(service *ops.Service) *Lists {
 
 // aliveQuery is a decoded GET /v1/alive.
 type aliveQuery struct {
-	registry.Query
+	query.Query
 	fields   []string     // of a lease to return; nil for all
 	past     *params.Past // a moment of the past; nil for now
 	question params.ListKey
@@ -42,7 +43,7 @@ type aliveQuery struct {
 
 func parseAlive(r *exchange.Request) (q aliveQuery, err error) {
 	in := &r.Query
-	q.Query = registry.Query{
+	q.Query = query.Query{
 		NS: r.NS, Service: in.Text(params.Service, params.IsService), Prefix: in.Text(params.Prefix, params.IsPrefix),
 		Owner: in.Text(params.Owner, params.IsOwner), Parent: in.Text(params.Parent, params.IsID),
 		Tags: in.Tags(), Meta: in.Meta(), States: in.States(),
@@ -188,15 +189,15 @@ type rowsList struct {
 
 // listRows reads a page, which the caller releases. It has the revision of the first view, so it is
 // never older than that revision.
-func (s *Lists) listRows(r *exchange.Request, q registry.Query) *rowsList {
+func (s *Lists) listRows(r *exchange.Request, q query.Query) *rowsList {
 	l, limit := &rowsList{Rows: render.NewRows()}, q.Limit
 	for round := range aliveRounds {
-		var page registry.Page
+		var page query.Page
 		s.Node.View(func(replica *registry.Replica, mono time.Duration) {
 			if round == 0 {
 				l.seen, l.revision = pagecache.ReadPoint{Version: replica.Version(), Mono: mono}, replica.Revision()
 			}
-			l.List, page = replica.Rows(q, mono, l.List)
+			l.List, page = replica.Query().Rows(q, mono, l.List)
 		})
 		l.next, q.After = page.Next, page.Next
 		if q.Limit = limit - len(l.List); !page.More || q.Limit <= 0 {

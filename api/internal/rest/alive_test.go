@@ -31,13 +31,14 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // holdAll puts every lease on hold, as the leader does when many fall silent at once.
 func holdAll(n *backendtest.Node, reason string) {
 	for _, ns := range []string{"default", "other"} {
 		hold := registry.Hold{Term: 1, NS: ns, Reason: reason, MaxMS: 1000, RestMS: 1000}
-		for _, row := range n.Rows(registry.Query{NS: ns, Limit: 1000}) {
+		for _, row := range n.Rows(query.Query{NS: ns, Limit: 1000}) {
 			hold.Expirations = append(hold.Expirations, expiry.Expiration{Epoch: row.Epoch, Seq: row.Seq})
 		}
 		n.Apply(&hold)
@@ -98,7 +99,7 @@ func encodeUnshared(t fatalTester, s lists, n *backendtest.Node, raw string) (bo
 	next := ""
 	n.View(func(r *registry.Replica, mono time.Duration) {
 		q.Now = r.ClusterNow(mono)
-		list := r.List(q.Query)
+		list := r.Query().List(q.Query)
 		for i := range list.Leases {
 			page.Alive = append(page.Alive, s.ShowLive(&list.Leases[i], r, mono))
 		}
@@ -315,7 +316,7 @@ func TestSharedPagesHaveAcknowledgedWrites(t *testing.T) {
 	n, start := backendtest.New(100), time.Now()
 	n.Mono = func() time.Duration { return time.Since(start) }
 	s := newLists(t, n)
-	epoch := n.Rows(registry.Query{NS: "default", Limit: 1})[0].Epoch
+	epoch := n.Rows(query.Query{NS: "default", Limit: 1})[0].Epoch
 	var acknowledged atomic.Uint64
 	var readers sync.WaitGroup
 	for range 8 {

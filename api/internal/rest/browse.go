@@ -22,6 +22,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/history"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // Browser serves the lists that include what has ended: instances, events and search results.
@@ -54,7 +55,7 @@ func (b *Browser) runScan(ctx context.Context, r *exchange.Request, f func(*scan
 func (b *Browser) GetInstances(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	in, now := &r.Query, time.Now()
 	q := instances.Query{
-		Selection: registry.Selection{
+		Selection: query.Selection{
 			NS: r.NS, Service: in.OneService(), Owner: in.Text(params.Owner, params.IsOwner), Parent: in.Text(params.Parent, params.IsID), Tags: in.Tags(),
 		},
 		SinceMS: in.Time(params.Since, now.Add(-time.Hour).UnixMilli()), Offset: in.Offset(), Limit: in.Limit(),

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/history"
+	"github.com/rollcall/rollcall/registry/query"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -58,11 +59,11 @@ func (s *Lists) revisionOf(r *exchange.Request, p *params.Past) (revision uint64
 }
 
 // listPast reads a page of leases as of a revision.
-func (s *Lists) listPast(r *exchange.Request, q registry.Query, revision uint64) (leases []wire.Lease, next string, err error) {
+func (s *Lists) listPast(r *exchange.Request, q query.Query, revision uint64) (leases []wire.Lease, next string, err error) {
 	leases = []wire.Lease{}
 	for range aliveRounds {
-		var page registry.Page
-		err := s.ViewPage(q, revision, func(p *registry.Page, _ *registry.Replica, _ time.Duration) { page = *p })
+		var page query.Page
+		err := s.ViewPage(q, revision, func(p *query.Page, _ *registry.Replica, _ time.Duration) { page = *p })
 		if err != nil {
 			return nil, "", err
 		}

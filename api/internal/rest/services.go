@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // GetServices counts the leases of each service.
@@ -19,7 +20,7 @@ func (s *Lists) GetServices(_ context.Context, r *exchange.Request) (exchange.Re
 		return exchange.Response{}, err
 	}
 	counts, more := s.countServices(r, p.from.After, p.limit)
-	tag := pageTag(p, counts, more, func(tag *params.ETag, c *registry.ServiceCount) {
+	tag := pageTag(p, counts, more, func(tag *params.ETag, c *query.ServiceCount) {
 		tag.Text(c.Service)
 		tag.Number(c.Revision)
 	})
@@ -34,7 +35,9 @@ func (s *Lists) GetServices(_ context.Context, r *exchange.Request) (exchange.Re
 }
 
 // countServices returns the services after a name, and whether there are more.
-func (s *Lists) countServices(r *exchange.Request, after string, limit int) (counts []registry.ServiceCount, more bool) {
-	r.View(func(replica *registry.Replica, _ time.Duration) { counts = replica.Services(r.NS, after, limit+1) })
+func (s *Lists) countServices(r *exchange.Request, after string, limit int) (counts []query.ServiceCount, more bool) {
+	r.View(func(replica *registry.Replica, _ time.Duration) {
+		counts = replica.Query().Services(r.NS, after, limit+1)
+	})
 	return counts[:min(limit, len(counts))], len(counts) > limit
 }

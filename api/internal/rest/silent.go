@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // The pause after a scan for silent leases, which is 50 times its work or more
@@ -25,7 +26,7 @@ type silentLeases map[string]*wire.SilentLeases
 
 func scanSilent(node backend.Node) (silentLeases, time.Duration) {
 	all := make(silentLeases)
-	positions := scanReplica(node, (*registry.Replica).ScanSilent, func(l *registry.SilentLease) {
+	positions := scanReplica(node, stepSilent, func(l *query.SilentLease) {
 		list := all[l.NS]
 		if list == nil {
 			list = new(wire.SilentLeases)
@@ -58,4 +59,8 @@ func (s *Lists) GetSilent(ctx context.Context, r *exchange.Request) (exchange.Re
 		l.ExpiresInMS = max(0, l.ExpiresInMS-body.AgeMS)
 	}
 	return exchange.OK(body), nil
+}
+
+func stepSilent(r *registry.Replica, from int, mono time.Duration, found []query.SilentLease) ([]query.SilentLease, int, bool) {
+	return r.Query().ScanSilent(from, mono, found)
 }

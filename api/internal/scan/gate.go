@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 const (
@@ -132,8 +133,8 @@ func Each[T any](s *Scan, step func(r *registry.Replica, mono time.Duration, fou
 }
 
 // EachID visits the ids of a new scan.
-func (s *Scan) EachID(ids *registry.IDScan, visit func(*registry.Brief)) {
-	Each(s, func(r *registry.Replica, _ time.Duration, found []registry.Brief) ([]registry.Brief, bool) {
-		return r.ScanIDs(ids, found)
+func (s *Scan) EachID(ids *query.IDScan, visit func(*query.Brief)) {
+	Each(s, func(r *registry.Replica, _ time.Duration, found []query.Brief) ([]query.Brief, bool) {
+		return r.Query().ScanIDs(ids, found)
 	}, visit)
 }

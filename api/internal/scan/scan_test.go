@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 func TestTopFindsThePageOfTheSortedList(t *testing.T) {
@@ -62,7 +63,7 @@ func TestCancelledScanStopsAfterItsStep(t *testing.T) {
 	defer cancel()
 	seen := 0
 	err := NewGate().Run(ctx, Client{}, backendtest.New(3000).View, func(s *Scan) {
-		s.EachID(&registry.IDScan{Selection: registry.Selection{NS: "default"}}, func(*registry.Brief) {
+		s.EachID(&query.IDScan{Selection: query.Selection{NS: "default"}}, func(*query.Brief) {
 			seen++
 			cancel()
 		})
@@ -100,7 +101,7 @@ func TestScanStartsOverInANewReplica(t *testing.T) {
 		node = installed
 	}, func(s *Scan) {
 		clear(seen)
-		s.EachID(&registry.IDScan{}, func(b *registry.Brief) { seen[b.ID]++ })
+		s.EachID(&query.IDScan{}, func(b *query.Brief) { seen[b.ID]++ })
 	})
 	if err != nil || len(seen) != count {
 		t.Errorf("%d of %d ids, error %v", len(seen), count, err)
@@ -131,7 +132,7 @@ func TestScanSeesEveryIDThatChangesBetweenItsSteps(t *testing.T) {
 			node.View(f)
 			change()
 		}, func(s *Scan) {
-			s.EachID(&registry.IDScan{Selection: registry.Selection{NS: "default"}}, func(b *registry.Brief) { seen[b.ID] = true })
+			s.EachID(&query.IDScan{Selection: query.Selection{NS: "default"}}, func(b *query.Brief) { seen[b.ID] = true })
 		})
 		if err != nil || len(seen) != count {
 			t.Errorf("beside %d others: %d of %d ids, error %v", others, len(seen), count, err)

@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // Caller says what the sender of a request may see.
@@ -58,8 +59,8 @@ type hit struct {
 	kind     kind
 	grade    grade
 	text     string
-	lockName string         // of a lock
-	lease    registry.Brief // only NS for a service, lock or mailbox
+	lockName string      // of a lock
+	lease    query.Brief // only NS for a service, lock or mailbox
 }
 
 // rankOf packs what is compared before the text, the most important first.
@@ -107,11 +108,11 @@ func Find(s *scan.Scan, q *Query) wire.Matches {
 		Query: q, words: newNeedle(q.Text), name: newNeedle(strings.ReplaceAll(q.Text, " ", "+")), endpoint: parseEndpoint(q.Text),
 		top: scan.NewTop(0, q.Limit, compareHits), services: make(map[core.Identity]bool),
 	}
-	selected := registry.Selection{NS: q.NS}
+	selected := query.Selection{NS: q.NS}
 	if q.Everywhere {
 		selected.NS = ""
 	}
-	s.EachID(&registry.IDScan{Selection: selected, WantsEnd: f.wantsEnd}, f.visitLease)
+	s.EachID(&query.IDScan{Selection: selected, WantsEnd: f.wantsEnd}, f.visitLease)
 	f.findLocks(s, selected.NS)
 	f.findMailboxes(s)
 
@@ -129,7 +130,7 @@ func (f *finder) covers(ns string) bool {
 	return ns == f.NS || f.Everywhere && f.Caller.CoversNamespace(ns)
 }
 
-func (f *finder) add(g grade, k kind, text string, b *registry.Brief) {
+func (f *finder) add(g grade, k kind, text string, b *query.Brief) {
 	if g != none {
 		f.addHit(hit{kind: k, grade: g, text: text, lease: *b})
 	}
@@ -141,7 +142,7 @@ func (f *finder) addHit(h hit) {
 	f.top.Add(h)
 }
 
-func (f *finder) visitLease(b *registry.Brief) {
+func (f *finder) visitLease(b *query.Brief) {
 	if !f.covers(b.NS) {
 		return
 	}
@@ -151,7 +152,7 @@ func (f *finder) visitLease(b *registry.Brief) {
 }
 
 // wantsEnd reports whether an ended lease matches. Its service counts in any case.
-func (f *finder) wantsEnd(b *registry.Brief) bool {
+func (f *finder) wantsEnd(b *query.Brief) bool {
 	if !f.covers(b.NS) {
 		return false
 	}
@@ -161,7 +162,7 @@ func (f *finder) wantsEnd(b *registry.Brief) bool {
 }
 
 // gradeLease returns the best match of a lease.
-func (f *finder) gradeLease(b *registry.Brief) (best grade, k kind, text string) {
+func (f *finder) gradeLease(b *query.Brief) (best grade, k kind, text string) {
 	best, k, text = f.name.grade(b.ID), id, b.ID
 	consider := func(g grade, other kind, value string) {
 		if max(g, exact) < max(best, exact) {
@@ -198,7 +199,7 @@ func (f *finder) visitService(name core.Identity) {
 	f.lastService = name
 	if g := f.words.grade(name.ID); g != none && !f.services[name] {
 		f.services[name] = true
-		f.add(g, service, name.ID, &registry.Brief{NS: name.NS})
+		f.add(g, service, name.ID, &query.Brief{NS: name.NS})
 	}
 }
 
@@ -222,7 +223,7 @@ func (f *finder) findLocks(s *scan.Scan, ns string) {
 		return found, ns == "" || after.NS == ns
 	}, func(l *namedLock) {
 		if g := min(f.name.grade(l.ID), f.words.grade(l.name)); g != none && f.covers(l.NS) {
-			f.addHit(hit{kind: lock, grade: g, text: l.ID, lockName: l.name, lease: registry.Brief{NS: l.NS}})
+			f.addHit(hit{kind: lock, grade: g, text: l.ID, lockName: l.name, lease: query.Brief{NS: l.NS}})
 		}
 	})
 }
@@ -234,7 +235,7 @@ func (f *finder) findMailboxes(s *scan.Scan) {
 		return found, more
 	}, func(b *mail.Count) {
 		if f.covers(b.NS) && f.Caller.MayCountMail(b.NS, b.ID) {
-			f.add(f.name.grade(b.ID), mailbox, b.ID, &registry.Brief{NS: b.NS})
+			f.add(f.name.grade(b.ID), mailbox, b.ID, &query.Brief{NS: b.NS})
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 // isRead reports whether an op is a list or a lookup.
@@ -64,7 +65,7 @@ func (c *session) listLeases(_ context.Context, q *call, f *params.Members) (any
 }
 
 // readPage returns a page, and about how many bytes it has, or 0 if it is never shortened.
-func (c *session) readPage(query registry.Query) (shown wire.AlivePage, bulk int) {
+func (c *session) readPage(query query.Query) (shown wire.AlivePage, bulk int) {
 	c.mu.Lock()
 	bulkSize := c.bulkSizeLocked()
 	c.mu.Unlock()
@@ -72,7 +73,7 @@ func (c *session) readPage(query registry.Query) (shown wire.AlivePage, bulk int
 
 	shown.Alive = []wire.Lease{}
 	c.server.Node.View(func(r *registry.Replica, mono time.Duration) {
-		page := r.List(query)
+		page := r.Query().List(query)
 		shown.Revision, shown.NextCursor = r.Revision(), page.Next
 		size := 0
 		for i := range page.Leases {

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/history"
+	"github.com/rollcall/rollcall/registry/query"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -98,7 +99,7 @@ type position struct {
 
 // fillPart runs the queries of a part: one, or one for each owner while the part has capacity.
 // list adds the leases of a page to l, and returns their number.
-func (sn *Snapshot) fillPart(p *sharedPart, l *render.Rows, list func(registry.Query) (int, registry.Page, error)) error {
+func (sn *Snapshot) fillPart(p *sharedPart, l *render.Rows, list func(query.Query) (int, query.Page, error)) error {
 	q, owners, bytes := sn.query(), sn.filter.Owners, maxPartBytes
 	for p.next = sn.from; ; {
 		if q.After = p.next.after; len(owners) > 0 {

@@ -25,6 +25,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/query"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -319,15 +320,15 @@ func (s *Reader) readPart(p *sharedPart, sn *Snapshot) error {
 			p.Revision = replica.Revision()
 		}
 		if present = p.Revision == replica.Revision(); present {
-			_ = sn.fillPart(p, l, func(q registry.Query) (n int, page registry.Page, _ error) { // cannot fail
+			_ = sn.fillPart(p, l, func(q query.Query) (n int, page query.Page, _ error) { // cannot fail
 				n = len(l.List)
-				l.List, page = replica.Rows(q, mono, l.List)
+				l.List, page = replica.Query().Rows(q, mono, l.List)
 				return len(l.List) - n, page, nil
 			})
 		}
 	})
 	if !present {
-		err := sn.fillPart(p, l, func(q registry.Query) (int, registry.Page, error) { return s.addRowsAt(l, q, p.Revision) })
+		err := sn.fillPart(p, l, func(q query.Query) (int, query.Page, error) { return s.addRowsAt(l, q, p.Revision) })
 		if err != nil {
 			return err
 		}
@@ -342,11 +343,11 @@ func (s *Reader) readPart(p *sharedPart, sn *Snapshot) error {
 
 // addRowsAt adds a page as of a revision to l, and returns the number of its rows. When much has
 // happened since, it takes several short views of the replica.
-func (s *Reader) addRowsAt(l *render.Rows, q registry.Query, revision uint64) (n int, page registry.Page, err error) {
-	at, before := registry.NewPageAt(q, revision), len(l.List)
+func (s *Reader) addRowsAt(l *render.Rows, q query.Query, revision uint64) (n int, page query.Page, err error) {
+	at, before := query.NewPageAt(q, revision), len(l.List)
 	for done, kept := false, true; !done && kept; {
 		s.Node.View(func(replica *registry.Replica, mono time.Duration) {
-			if l.List, page, done, kept = replica.StepRowsAt(at, mono, l.List); !kept {
+			if l.List, page, done, kept = replica.Query().StepRowsAt(at, mono, l.List); !kept {
 				err = &watch.CompactedError{After: revision, Oldest: replica.History().OldestEvent()}
 			}
 		})
@@ -375,9 +376,9 @@ func encode(body any, asCBOR bool) ([]byte, error) {
 
 // query returns the query for the first part. A single id is queried as the first one
 // with that prefix.
-func (sn *Snapshot) query() registry.Query {
+func (sn *Snapshot) query() query.Query {
 	f := &sn.filter
-	q := registry.Query{NS: f.NS, Service: f.Service, Prefix: f.Prefix, Tags: f.Tags, Personal: f.Personal, Limit: wire.MaxLimit}
+	q := query.Query{NS: f.NS, Service: f.Service, Prefix: f.Prefix, Tags: f.Tags, Personal: f.Personal, Limit: wire.MaxLimit}
 	if f.ID != "" && strings.HasPrefix(f.ID, f.Prefix) {
 		q.Prefix, q.Limit = f.ID, 1
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 )
 
 const (
@@ -285,7 +286,7 @@ func hostOf(spec *lease.Spec) string { return spec.MetaValue(hostname.MetaKey) }
 // isDevice implements incident.Config.IsDevice.
 func (f *follower) isDevice(ns, id string) (owned bool) {
 	f.view(func(r *registry.Replica, _ time.Duration) {
-		if spec, known := r.LatestSpec(ns, id); known {
+		if spec, known := r.Query().LatestSpec(ns, id); known {
 			owned = spec.Owner != ""
 			return
 		}
@@ -324,7 +325,7 @@ func (f *follower) membersOf(ns string, about wire.Subject) (members []incident.
 	f.view(func(r *registry.Replica, _ time.Duration) {
 		id := incident.LeaseID(about)
 		if about.Kind == wire.SubjectService {
-			for _, l := range r.List(registry.Query{NS: ns, Service: about.Name, Limit: maxMembers}).Leases {
+			for _, l := range r.Query().List(query.Query{NS: ns, Service: about.Name, Limit: maxMembers}).Leases {
 				add(l.ID, &l.Spec)
 			}
 		} else if l, alive := r.Leases().Get(ns, id); alive {

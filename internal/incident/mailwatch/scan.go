@@ -96,7 +96,7 @@ func scan(view ledger.View) []*mailbox {
 }
 
 func newMailbox(r *registry.Replica, n name) *mailbox {
-	spec, known := r.LatestSpec(n.ns, n.id)
+	spec, known := r.Query().LatestSpec(n.ns, n.id)
 	b := &mailbox{name: n, reader: incident.NewMember(n.id, spec.Service, spec.Parent.ID, spec.Tags), isKnown: known, isDevice: spec.Owner == n.id}
 
 	if !known {

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/query"
 	"github.com/rollcall/rollcall/registry/record"
 	"github.com/rollcall/rollcall/registry/watch"
 )
@@ -56,8 +57,8 @@ func Grant(i int) *registry.Grant {
 }
 
 // Rows returns the leases that match a query.
-func (n *Node) Rows(q registry.Query) (rows []registry.Row) {
-	n.View(func(r *registry.Replica, mono time.Duration) { rows, _ = r.Rows(q, mono, nil) })
+func (n *Node) Rows(q query.Query) (rows []query.Row) {
+	n.View(func(r *registry.Replica, mono time.Duration) { rows, _ = r.Query().Rows(q, mono, nil) })
 	return rows
 }
 

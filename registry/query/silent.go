@@ -1,4 +1,4 @@
-package registry
+package query
 
 import (
 	"time"
@@ -25,7 +25,7 @@ type SilentLease struct {
 
 // ScanSilent appends the silent leases of one step to found, except for held ones and children
 // that need no heartbeats. It returns the position after the step, and whether another step follows.
-func (r *Replica) ScanSilent(from int, mono time.Duration, found []SilentLease) (_ []SilentLease, next int, more bool) {
+func (r *Reader) ScanSilent(from int, mono time.Duration, found []SilentLease) (_ []SilentLease, next int, more bool) {
 	end, now := r.leases.Slots(), r.expiry.Read(mono)
 	next = min(from+leaseScanStep, end)
 	for slot := uint32(from); slot < uint32(next); slot++ {

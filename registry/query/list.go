@@ -1,10 +1,9 @@
-package registry
+package query
 
 import (
 	"cmp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/rollcall/rollcall/registry/lease"
 )
@@ -39,43 +38,17 @@ type Page struct {
 	Next   string
 }
 
-// ServiceCount says how many leases of a service there are.
-type ServiceCount struct {
-	Service               string
-	Alive, Draining, Held int
-	Revision              uint64 // of the last change
-	Owners                int    // distinct owners of the leases
-	Tickets               int    // how many of the leases are those of tickets
-}
-
-// Services counts the leases of each service of a namespace, by name: of those whose
-// names come after one, at most limit. Leases without a service are not counted.
-func (s *State) Services(ns, after string, limit int) (list []ServiceCount) {
-	s.leases.VisitServices(ns, after, func(number uint32) bool {
-		if len(list) >= limit {
-			return false
-		}
-		g := s.leases.Group(number)
-		list = append(list, ServiceCount{
-			Service: g.Service, Alive: int(g.ByState[lease.Alive]), Draining: int(g.ByState[lease.Draining]),
-			Held: int(g.ByState[lease.Held]), Revision: g.Revision, Owners: s.presence.InGroup(number), Tickets: int(g.Tickets),
-		})
-		return true
-	})
-	return list
-}
-
 // candidatesMax is how many leases are checked for one page.
 const candidatesMax = 20_000
 
 // List answers a query. It reads the leases of that attribute of the query which the fewest
 // leases have.
-func (s *State) List(q Query) Page {
-	set, some := q.smallestSet(&s.leases)
+func (r *Reader) List(q Query) Page {
+	set, some := q.smallestSet(r.leases)
 	if !some {
 		return Page{}
 	}
-	l := listing{state: s, query: &q, budget: candidatesMax}
+	l := listing{reader: r, query: &q, budget: candidatesMax}
 	l.addLease = l.addCopy
 	l.visitPostings(set)
 	return l.page
@@ -91,7 +64,7 @@ func (q *Query) pageStart() (id string, beyond bool) {
 
 // smallestSet returns the set of that attribute of the query which the fewest leases have.
 // some is false if no lease has it, so that nothing can match.
-func (q *Query) smallestSet(t *lease.Table) (best lease.Set, some bool) {
+func (q *Query) smallestSet(t *lease.Reader) (best lease.Set, some bool) {
 	best = t.SetOf(lease.ByNamespace, q.NS, "", "")
 	least := t.Count(best)
 	consider := func(kind lease.Attribute, key, value string) {
@@ -123,7 +96,7 @@ func (q *Query) smallestSet(t *lease.Table) (best lease.Set, some bool) {
 
 // listing is an unfinished page.
 type listing struct {
-	state    *State
+	reader   *Reader
 	query    *Query
 	page     Page
 	count    int               // leases on the page
@@ -138,11 +111,11 @@ type listing struct {
 
 // visitPostings visits the leases of a set, beginning at the start of the page.
 func (l *listing) visitPostings(set lease.Set) {
-	if wanted := l.query.Flapping; wanted != nil && *wanted && !l.state.history.AnyFlaps() {
+	if wanted := l.query.Flapping; wanted != nil && *wanted && !l.reader.history.AnyFlaps() {
 		return // no lease can match, which is the usual answer to dashboards
 	}
 	start, beyond := l.query.pageStart()
-	l.state.leases.Visit(set, start, beyond, l.visitLease)
+	l.reader.leases.Visit(set, start, beyond, l.visitLease)
 	if l.page.More && l.page.Next != l.listed {
 		l.stopInScope()
 	}
@@ -151,10 +124,10 @@ func (l *listing) visitPostings(set lease.Set) {
 // stopInScope moves the early end of a page on to the next lease of the query's service and owner.
 // The caller may not be allowed to see the id of any other.
 func (l *listing) stopInScope() {
-	scope := listing{state: l.state, query: &Query{NS: l.query.NS, Service: l.query.Service, Owner: l.query.Owner, Personal: l.query.Personal}}
-	set, _ := scope.query.smallestSet(&l.state.leases)
+	scope := listing{reader: l.reader, query: &Query{NS: l.query.NS, Service: l.query.Service, Owner: l.query.Owner, Personal: l.query.Personal}}
+	set, _ := scope.query.smallestSet(l.reader.leases)
 	l.page.More, l.page.Next, l.budget = false, "", 1
-	l.state.leases.Visit(set, l.last, true, func(slot uint32, id string) bool {
+	l.reader.leases.Visit(set, l.last, true, func(slot uint32, id string) bool {
 		if !scope.matches(slot) {
 			return strings.HasPrefix(id, l.query.Prefix)
 		}
@@ -202,12 +175,12 @@ func (l *listing) countLease(id string) bool {
 
 // addCopy puts a copy of a lease on the page.
 func (l *listing) addCopy(slot uint32) {
-	l.page.Leases = append(l.page.Leases, l.state.leases.Copy(slot))
+	l.page.Leases = append(l.page.Leases, l.reader.leases.Copy(slot))
 }
 
 func (l *listing) matches(slot uint32) bool {
-	q, e := l.query, l.state.leases.At(slot)
-	g := l.state.leases.Group(e.Group)
+	q, e := l.query, l.reader.leases.At(slot)
+	g := l.reader.leases.Group(e.Group)
 	if g.NS() != q.NS || q.Service != "" && g.Service != q.Service {
 		return false
 	}
@@ -231,93 +204,8 @@ func (l *listing) matches(slot uint32) bool {
 		}
 	}
 	id := e.ID()
-	if q.Flapping != nil && l.state.history.Flapping(q.NS, id, q.Now) != *q.Flapping {
+	if q.Flapping != nil && l.reader.history.Flapping(q.NS, id, q.Now) != *q.Flapping {
 		return false
 	}
 	return l.changed == nil || !l.changed(q.NS, id)
-}
-
-// Row is one lease of a list, with the hints of this node. Its id, address, tags and meta
-// are still packed, so that a thousand rows can be copied quickly while the replica is
-// locked. The packed string is shared with the registry. It never changes, so a row may be
-// kept.
-type Row struct {
-	NS, Service string
-	HeldReason  string // with Held
-	said        lease.Packed
-	Epoch, Seq  uint64
-	Renewals    uint64
-	Missed      uint64
-	Revision    uint64 // of the last change other than a renewal
-	GrantedAt   int64  // Unix milliseconds
-	RenewedAt   int64  // Unix milliseconds
-	RemainingMS int64  // by this node's judge; negative when it is past its TTL
-	TTL         uint32 // milliseconds
-	Port        uint16
-	State       lease.State
-	Resumes     lease.State // with Held: its state after a renewal
-	Flapping    bool
-}
-
-// ID returns the id of the lease.
-func (r *Row) ID() string { return r.said.ID() }
-
-// ByTicket is Lease.ByTicket for a row. It unpacks nothing.
-func (r *Row) ByTicket() bool { return r.said.ByTicket() }
-
-// Size returns about how many bytes the id, address, tags and meta have together.
-func (r *Row) Size() int { return len(r.said) }
-
-// Spec writes what the holder registered to spec, and reuses its slices.
-func (r *Row) Spec(spec *lease.Spec) {
-	spec.Unpack(r.said.Details())
-	spec.Service, spec.Port = r.Service, r.Port
-}
-
-// Lease returns the row as a Lease, without Slot.
-func (r *Row) Lease() (l lease.Lease) {
-	r.CopyTo(&l)
-	return l
-}
-
-// CopyTo is Lease for many rows: it writes the row to l, and reuses the slices of l.Spec.
-func (r *Row) CopyTo(l *lease.Lease) {
-	l.NS, l.ID, l.State, l.HeldReason, l.Resumes = r.NS, r.ID(), r.State, r.HeldReason, r.Resumes
-	l.Epoch, l.Seq, l.TTL, l.Revision = r.Epoch, r.Seq, r.TTL, r.Revision
-	l.GrantedAt, l.RenewedAt, l.Renewals, l.Missed = r.GrantedAt, r.RenewedAt, r.Renewals, r.Missed
-	r.Spec(&l.Spec)
-}
-
-// Rows is a faster List. It appends the leases of a page to rows instead of adding them to
-// the Page. It sets Query.Now to the cluster time at mono.
-func (r *Replica) Rows(q Query, mono time.Duration, rows []Row) ([]Row, Page) {
-	q.Now = r.ClusterNow(mono)
-	set, some := q.smallestSet(&r.leases)
-	if !some {
-		return rows, Page{}
-	}
-	now := r.expiry.Read(mono)
-	l := listing{state: r.State, query: &q, budget: candidatesMax}
-	l.addLease = func(slot uint32) {
-		rows = append(rows, Row{})
-		row := &rows[len(rows)-1]
-		r.fillRow(row, slot)
-		row.RemainingMS = r.expiry.RemainingAt(slot, now)
-		row.Flapping = r.history.Flapping(row.NS, row.ID(), q.Now)
-	}
-	l.visitPostings(set)
-	return rows, l.page
-}
-
-// fillRow fills in a row, except for the hints of this node.
-func (s *State) fillRow(row *Row, slot uint32) {
-	l := s.leases.At(slot)
-	g := s.leases.Group(l.Group)
-	row.NS, row.Service, row.said = g.NS(), g.Service, l.Packed
-	row.Epoch, row.Seq, row.Renewals, row.Missed, row.Revision = l.Epoch, l.Seq, l.Renewals, l.Missed(), l.Revision
-	row.GrantedAt, row.RenewedAt = l.Granted, s.leases.RenewedAt(l)
-	row.TTL, row.Port, row.State = l.TTL, l.Port, l.State
-	if l.State == lease.Held {
-		row.HeldReason, row.Resumes = s.leases.HeldReason(l), l.Resumes()
-	}
 }

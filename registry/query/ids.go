@@ -1,4 +1,4 @@
-package registry
+package query
 
 import (
 	"slices"
@@ -99,39 +99,39 @@ const (
 const slabFraction = 16
 
 // ScanIDs appends the selected ids of one step to found, and reports whether another step follows.
-func (s *State) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
+func (r *Reader) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
 	keep := func(b *Brief, isChild bool) {
 		if sc.selects(b) {
 			if isChild {
-				b.Parent = s.selectedStanding(sc, b.NS, b.details.Relations().Parent.ID)
+				b.Parent = r.selectedStanding(sc, b.NS, b.details.Relations().Parent.ID)
 			}
 			found = append(found, *b)
 		}
 	}
 	keepLease := func(l *lease.Live) {
-		if g := s.leases.Group(l.Group); sc.selectsGroup(g.NS(), g.Service) {
-			b := s.briefOfLease(l, &sc.spec)
+		if g := r.leases.Group(l.Group); sc.selectsGroup(g.NS(), g.Service) {
+			b := r.briefOfLease(l, &sc.spec)
 			keep(&b, l.IsChild())
 		}
 	}
 	if sc.phase != inEnds {
-		if !s.stepLeases(sc, keepLease) {
-			sc.phase, sc.ends.Filter = inEnds, sc.newFilter(s.core.Rules)
+		if !r.stepLeases(sc, keepLease) {
+			sc.phase, sc.ends.Filter = inEnds, sc.newFilter(r.core.Rules)
 		}
 		return found, true
 	}
-	more = s.history.ScanEnds(&sc.ends, func(c *history.End, isChild bool) {
+	more = r.history.ScanEnds(&sc.ends, func(c *history.End, isChild bool) {
 		if !sc.selectsGroup(c.NS, c.Service) {
 			return
 		}
 		if sc.brief = briefOfEnd(c); c.Revision <= sc.began && sc.WantsEnd != nil && !sc.WantsEnd(&sc.brief) {
 			return
 		}
-		slot, lives := s.leases.FindID(c.NS, c.ID)
+		slot, lives := r.leases.FindID(c.NS, c.ID)
 		switch {
-		case lives && s.leases.At(slot).Epoch <= sc.began, s.history.NewestEnd(c.NS, c.ID) != c:
+		case lives && r.leases.At(slot).Epoch <= sc.began, r.history.NewestEnd(c.NS, c.ID) != c:
 		case lives: // it may have come too late to be seen among the leases
-			keepLease(s.leases.At(slot))
+			keepLease(r.leases.At(slot))
 		default:
 			keep(&sc.brief, isChild)
 		}
@@ -140,30 +140,30 @@ func (s *State) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
 }
 
 // stepLeases visits the next live leases that may be selected.
-func (s *State) stepLeases(sc *IDScan, visit func(*lease.Live)) (more bool) {
+func (r *Reader) stepLeases(sc *IDScan, visit func(*lease.Live)) (more bool) {
 	q := Query{NS: sc.NS, Owner: sc.Owner, Parent: sc.Parent, Tags: sc.Tags}
 	if sc.Service != nil {
 		q.Service = *sc.Service
 	}
-	set, _ := q.smallestSet(&s.leases) // every set is sorted by id, so it may differ between steps
-	end := uint32(s.leases.Slots())
+	set, _ := q.smallestSet(r.leases) // every set is sorted by id, so it may differ between steps
+	end := uint32(r.leases.Slots())
 	if sc.phase == notBegun {
-		if sc.began, sc.phase = s.core.Revision, inIndex; sc.NS == "" || s.leases.Count(set) > max(browseStep, int(end/slabFraction)) {
+		if sc.began, sc.phase = r.core.Revision, inIndex; sc.NS == "" || r.leases.Count(set) > max(browseStep, int(end/slabFraction)) {
 			sc.phase = inSlab
 		}
 	}
 	if sc.phase == inSlab {
 		for next := min(sc.slot+browseStep, end); sc.slot < next; sc.slot++ {
-			if l := s.leases.At(sc.slot); l.Epoch != 0 {
+			if l := r.leases.At(sc.slot); l.Epoch != 0 {
 				visit(l)
 			}
 		}
 		return sc.slot < end
 	}
 	left := browseStep
-	s.leases.Visit(set, sc.after, true, func(slot uint32, id string) bool {
+	r.leases.Visit(set, sc.after, true, func(slot uint32, id string) bool {
 		if more = left <= 0 && id != sc.after; !more { // namespaces with the same hash may share an id
-			visit(s.leases.At(slot))
+			visit(r.leases.At(slot))
 			sc.after, left = id, left-1
 		}
 		return !more
@@ -173,7 +173,7 @@ func (s *State) stepLeases(sc *IDScan, visit func(*lease.Live)) (more bool) {
 
 // IDCount returns the number of live leases and kept end records, which no IDScan of an unchanging
 // state exceeds.
-func (s *State) IDCount() int { return s.leases.Len() + s.history.CountEnds() }
+func (r *Reader) IDCount() int { return r.leases.Len() + r.history.CountEnds() }
 
 func (sc *IDScan) selectsGroup(ns, service string) bool {
 	return (sc.NS == "" || ns == sc.NS) && (sc.Service == nil || service == *sc.Service)
@@ -192,11 +192,11 @@ func (sc *IDScan) selects(b *Brief) bool {
 		every(sc.Tags, func(tag string) bool { return slices.Contains(spec.Tags, tag) })
 }
 
-func (s *State) selectedStanding(sc *IDScan, ns, id string) Standing {
+func (r *Reader) selectedStanding(sc *IDScan, ns, id string) Standing {
 	var b Brief
-	if slot, lives := s.leases.FindID(ns, id); lives {
-		b = s.briefOfLease(s.leases.At(slot), &sc.spec)
-	} else if c := s.history.NewestEnd(ns, id); c != nil {
+	if slot, lives := r.leases.FindID(ns, id); lives {
+		b = r.briefOfLease(r.leases.At(slot), &sc.spec)
+	} else if c := r.history.NewestEnd(ns, id); c != nil {
 		b = briefOfEnd(c)
 	}
 	if !sc.selects(&b) {
@@ -205,8 +205,8 @@ func (s *State) selectedStanding(sc *IDScan, ns, id string) Standing {
 	return b.Standing
 }
 
-func (s *State) briefOfLease(l *lease.Live, scratch *lease.Spec) Brief {
-	g := s.leases.Group(l.Group)
+func (r *Reader) briefOfLease(l *lease.Live, scratch *lease.Spec) Brief {
+	g := r.leases.Group(l.Group)
 	b := Brief{NS: g.NS(), ID: l.ID(), Service: g.Service, details: l.Packed.Details(), Port: l.Port, Standing: Standing{State: l.State}}
 	if l.State == lease.Draining {
 		b.Spec(scratch)

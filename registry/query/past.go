@@ -1,4 +1,4 @@
-package registry
+package query
 
 import (
 	"cmp"
@@ -21,10 +21,10 @@ const changedMax = 2000
 //
 // A lease that changed since the revision is taken from its first event after it, which
 // has the lease as it was before. All others are as they are now.
-func (s *State) ListAt(q Query, revision uint64) (page Page, kept bool) {
+func (r *Reader) ListAt(q Query, revision uint64) (page Page, kept bool) {
 	at := NewPageAt(q, revision)
 	for {
-		if page, done, kept := s.StepAt(at); done || !kept {
+		if page, done, kept := r.StepAt(at); done || !kept {
 			return page, kept
 		}
 	}
@@ -52,17 +52,17 @@ func NewPageAt(q Query, revision uint64) *PageAt {
 
 // StepAt reads some of the events after the revision. When it has read the last one, it
 // returns the page and done. kept is false if an event that it needs is no longer kept.
-func (s *State) StepAt(at *PageAt) (page Page, done, kept bool) {
+func (r *Reader) StepAt(at *PageAt) (page Page, done, kept bool) {
 	p := new(past)
 	p.addLease = p.addCopy
 	p.addFormer = func(l *lease.Lease) { p.page.Leases = append(p.page.Leases, *l) }
-	return s.stepAt(at, p)
+	return r.stepAt(at, p)
 }
 
 // StepRowsAt is StepAt for [Replica.Rows]. A lease that is still alive has its current seq and
 // timing; one that has ended since looks as if it was never renewed.
-func (r *Replica) StepRowsAt(at *PageAt, mono time.Duration, rows []Row) (_ []Row, page Page, done, kept bool) {
-	p, now, cluster := new(past), r.expiry.Read(mono), r.ClusterNow(mono)
+func (r *Reader) StepRowsAt(at *PageAt, mono time.Duration, rows []Row) (_ []Row, page Page, done, kept bool) {
+	p, now, cluster := new(past), r.expiry.Read(mono), r.expiry.ClusterNow(mono)
 	p.addLease = func(slot uint32) {
 		rows = append(rows, Row{})
 		row := &rows[len(rows)-1]
@@ -76,7 +76,7 @@ func (r *Replica) StepRowsAt(at *PageAt, mono time.Duration, rows []Row) (_ []Ro
 			rows = append(rows, Row{NS: l.NS, Epoch: l.Epoch, GrantedAt: l.GrantedAt, RenewedAt: l.GrantedAt})
 		}
 		row := &rows[len(rows)-1]
-		row.said, row.Service, row.Port = lease.Pack(l.ID, lease.Origin{}, &l.Spec), l.Spec.Service, l.Spec.Port
+		row.packed, row.Service, row.Port = lease.Pack(l.ID, lease.Origin{}, &l.Spec), l.Spec.Service, l.Spec.Port
 		row.State, row.Resumes, row.HeldReason, row.TTL, row.Revision = l.State, l.Resumes, l.HeldReason, l.TTL, l.Revision
 	}
 	page, done, kept = r.stepAt(at, p)
@@ -84,24 +84,24 @@ func (r *Replica) StepRowsAt(at *PageAt, mono time.Duration, rows []Row) (_ []Ro
 }
 
 // stepAt is StepAt for a page whose addLease and addFormer are set.
-func (s *State) stepAt(at *PageAt, p *past) (page Page, done, kept bool) {
-	revision := s.history.EffectiveRevision(at.revision)
-	if dropped, _ := s.history.Dropped(); revision < dropped {
+func (r *Reader) stepAt(at *PageAt, p *past) (page Page, done, kept bool) {
+	revision := r.history.EffectiveRevision(at.revision)
+	if dropped, _ := r.history.Dropped(); revision < dropped {
 		return Page{}, false, false
 	}
 
-	read, done := s.history.VisitFirstChanges(at.filter, revision, at.read, at.collectFormer)
+	read, done := r.history.VisitFirstChanges(at.filter, revision, at.read, at.collectFormer)
 	if !done {
 		at.read = read
 		return Page{}, false, true
 	}
 
 	at.keepLeast()
-	p.state, p.query, p.budget, p.changed = s, &at.query, candidatesMax, p.hasChanged
+	p.reader, p.query, p.budget, p.changed = r, &at.query, candidatesMax, p.hasChanged
 	p.since, p.former, p.horizon = revision, at.former, at.horizon
-	if set, some := at.query.smallestSet(&s.leases); some {
+	if set, some := at.query.smallestSet(r.leases); some {
 		start, beyond := at.query.pageStart()
-		s.leases.Visit(set, start, beyond, p.visitLease)
+		r.leases.Visit(set, start, beyond, p.visitLease)
 	}
 	p.listOtherFormer()
 	return p.page, true, true
@@ -127,7 +127,7 @@ type former struct {
 
 // hasChanged tells whether an id has an event after the revision.
 func (p *past) hasChanged(ns, id string) bool {
-	return p.state.history.ChangedSince(ns, id, p.since)
+	return p.reader.history.ChangedSince(ns, id, p.since)
 }
 
 // collectFormer collects the first ids (by name) that the page may have to list as they were before
@@ -178,7 +178,7 @@ func (p *past) listFormerUpTo(id string) bool {
 func (p *past) listNextFormer() bool {
 	f := p.former[0]
 	p.former = p.former[1:]
-	ev := p.state.history.EventAt(f.revision)
+	ev := p.reader.history.EventAt(f.revision)
 	if p.query.matches(ev.Before) {
 		if !p.countLease(f.id) {
 			return false

@@ -1,0 +1,66 @@
+package query
+
+import (
+	"github.com/rollcall/rollcall/internal/protocol/ticketid"
+	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
+)
+
+// This file has the facts by which a node tells people, devices, rooms, jobs and lone instances apart.
+
+// ScanLoneIDs checks the next live leases of a namespace after an id, and returns those that have neither a service
+// nor an owner. The next step continues after next, which is "" at the end.
+func (r *Reader) ScanLoneIDs(ns, after string) (ids []string, next string) {
+	const step = 4 * browseStep
+	seen := 0
+	r.leases.Visit(r.leases.SetOf(lease.ByNamespace, ns, "", ""), after, true, func(slot uint32, id string) bool {
+		l := r.leases.At(slot)
+		if g := r.leases.Group(l.Group); g.NS() == ns && g.Service == "" && l.Relations().Owner == "" {
+			ids = append(ids, id)
+		}
+		if seen++; seen == step || len(ids) == browseStep {
+			next = id
+		}
+		return next == ""
+	})
+	return ids, next
+}
+
+// PingedIdentities is PingedIDs for all namespaces.
+func (r *Reader) PingedIdentities() (list []core.Identity) {
+	for epoch := range r.leases.Pings() {
+		ns, id, _ := r.leases.Holder(epoch)
+		list = append(list, core.Identity{NS: ns, ID: id})
+	}
+	for c := range r.history.NewestPingedEnds() {
+		if c.Died() {
+			list = append(list, core.Identity{NS: c.NS, ID: c.ID})
+		}
+	}
+	return list
+}
+
+// LatestSpec returns the spec of the live lease of an id, or else that of its end record.
+func (r *Reader) LatestSpec(ns, id string) (lease.Spec, bool) {
+	if l, lives := r.leases.Get(ns, id); lives {
+		return l.Spec, true
+	}
+
+	c, ended := r.history.EndRecord(ns, id)
+	spec, _ := c.Spec()
+	spec.Service = c.Service
+	return spec, ended
+}
+
+// IsClosedToTickets reports whether an id has a lease that no ticket could have registered. Without
+// a live lease, the newest end record decides, because it has the meta and the id keeps its mail.
+func (r *Reader) IsClosedToTickets(ns, id string) bool {
+	if slot, alive := r.leases.FindID(ns, id); alive {
+		l := r.leases.At(slot)
+		return !l.IsPersonal() || !l.ByTicket()
+	}
+
+	ended, known := r.history.EndRecord(ns, id)
+	owner := ended.Details.Relations().Owner
+	return known && (!lease.IsPersonal(id, owner, ended.Port) || !ticketid.Matches(id, owner))
+}
