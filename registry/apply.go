@@ -103,22 +103,6 @@ func (s *State) emitEvent(kind history.EventType, before, l *lease.Lease, c *lea
 	s.history.AddEvent(&ev)
 }
 
-// deadEpochResult says why an epoch of an id is not live: a newer epoch holds the id,
-// the epoch ended, or nothing is known about it.
-func (s *State) deadEpochResult(ns, id string, epoch uint64) Result {
-	if slot, ok := s.leases.FindID(ns, id); ok && s.leases.At(slot).Epoch > epoch {
-		r := s.unchangedResult(core.Superseded)
-		r.CurrentEpoch = s.leases.At(slot).Epoch
-		return r
-	}
-	if c := s.history.EndOfEpoch(ns, id, epoch); c != nil {
-		r := s.unchangedResult(core.Ended)
-		r.EndRecord = &c.EndRecord
-		return r
-	}
-	return s.unchangedResult(core.NotFound)
-}
-
 // Reuse gives the memory of an outcome's results to later entries. The caller must
 // not read the results afterwards.
 func (r *Replica) Reuse(o *Outcome) {

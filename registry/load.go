@@ -4,10 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/lock"
-	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
@@ -205,71 +203,6 @@ func (s *State) replayEntry(at Position, e *Entry) Outcome {
 		}
 	}
 	return out
-}
-
-// Restoration says how a state that was loaded from a backup continues. All replicas take
-// it from the same log entry.
-type Restoration struct {
-	At        Position         // of the entry that restores it
-	Revision  uint64           // the least revision with which the state continues
-	Wall      int64            // the least wall time
-	ClusterID string           // the cluster whose state it becomes
-	Rules     uint32           // the least rules level
-	Policy    *policy.Snapshot // of the state that the backup replaces; nil if it replaces none
-
-	Slots []lock.BlockedSlot // the occupied slots of that state, whose holders may still be working
-}
-
-// Restart makes a loaded replica the state of a cluster. The replica must not have applied
-// anything since the load. The cluster may be another one than that of the backup, or the
-// same one at a later revision.
-//
-//   - Every lease stays live under its epoch, except the contenders of locks. The slots that are
-//     occupied in either state are blocked.
-//   - Pinged leases get a full TTL, like the others, unless the backup is no older than recentBackupMS.
-//   - The revision jumps to that of c, or by one if c has a lower one, so that no revision
-//     is given twice. The offsets of all mailboxes jump with it, since they are never
-//     greater than the revision.
-//   - All events are forgotten, so that older watches are told `compacted`.
-//   - No lease is buried or held before the next Serve. Earlier decisions to do so were made
-//     about the state before.
-//   - The cluster keeps its tokens, ticket keys, bans and quotas, and nothing that it has revoked comes back.
-func (r *Replica) Restart(c Restoration) {
-	r.restart(c)
-	r.version.applied++
-}
-
-func (s *State) restart(c Restoration) {
-	isRecent := c.Wall-s.core.Wall <= recentBackupMS
-	s.core.Index, s.core.Term = c.At.Index, c.At.Term
-	s.core.Revision = max(s.core.Revision+1, c.Revision)
-	s.core.Wall = max(s.core.Wall, c.Wall)
-	s.clusterID = c.ClusterID
-	s.core.Rules = max(s.core.Rules, c.Rules)
-	if s.core.Rules >= core.OriginRules {
-		s.origin = s.core.Revision
-	}
-	s.check, s.unserved = checkpoint{}, true
-	s.replay.from, s.replay.at, s.replay.wall, s.replay.rules = s.core.Index, s.core.Index, s.core.Wall, s.core.Rules
-	s.locks.Dissolve(func(epoch uint64) {
-		slot, _ := s.leases.FindEpoch(epoch)
-		s.mail.AbandonCopies(s.leases.At(slot).Box)
-		s.removeLease(slot)
-	})
-	if s.core.Rules >= core.InheritedSlotRules {
-		s.locks.Inherit(c.Slots)
-	}
-	s.history.ForgetAllEvents()
-	for _, t := range s.topics {
-		t.Restored()
-	}
-	if c.Policy != nil {
-		s.policy.Merge(c.Policy)
-	}
-	s.leases.Restored()
-	if s.core.Rules >= core.RestoredPingRules && !isRecent {
-		s.prolongPinged()
-	}
 }
 
 // recallDevices recognizes the offline devices whose sightings were stored below DeviceRules, as far as their

@@ -138,7 +138,7 @@ func TestOnlyAcksThatHoldNothingUpWaitForTheCrowd(t *testing.T) {
 		{&Ack{NS: "ns", ID: "0", Messages: messageIDs(2)}, false},
 		{&Send{NS: "ns", ID: "0", TTL: 60_000}, false},
 	} {
-		if b.expect(core.OK, step.command); b.r.IsCrowdAck(&Ack{NS: "ns", ID: "0"}) != step.want || b.r.IsCrowdAck(&Ack{NS: "ns", ID: "1"}) {
+		if b.expect(core.OK, step.command); b.r.IsSharedAck(&Ack{NS: "ns", ID: "0"}) != step.want || b.r.IsSharedAck(&Ack{NS: "ns", ID: "1"}) {
 			t.Errorf("step %d: want %v", i, step.want)
 		}
 	}

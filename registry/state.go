@@ -3,7 +3,6 @@ package registry
 import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/history"
-	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/lock"
 	"github.com/rollcall/rollcall/registry/mail"
@@ -39,9 +38,6 @@ type State struct {
 
 	cascadeStep int // see LimitCascade
 }
-
-// checkpoint is a digest and the index at which it was taken.
-type checkpoint struct{ index, digest uint64 }
 
 // entryContext is what the commands of one entry share while it is applied.
 type entryContext struct {
@@ -104,59 +100,10 @@ func (s *State) ClusterID() string { return s.clusterID }
 // Now returns the cluster time in milliseconds, and the wall time of the last entry.
 func (s *State) Now() (clusterMS uint64, wall int64) { return s.core.ClusterMS, s.core.Wall }
 
-// LastCheck returns the index of the last applied Check, and the digest at that index.
-func (s *State) LastCheck() (index, digest uint64) { return s.check.index, s.check.digest }
-
 // The digest is a sum of hashes, one for each live lease, certificate, hold, kept event,
 // message, mailbox, token, contender, blocked slot and sighting. So a change has to hash only what
 // changed, and the order does not matter. The fields that a renewal changes have a hash of
 // their own.
-
-// Check asks every replica to note its digest at this entry (promise 10).
-type Check struct{}
-
-func (*Check) rules() uint32                       { return 0 }
-func (*Check) effect() effect                      { return keepsRecords }
-func (*Check) size() int                           { return fixedSize }
-func (*Check) encode(dst []byte) []byte            { return kindCheck.append(dst) }
-func (*Check) decode(*reader, commandKind) Command { return &Check{} }
-
-func (*Check) apply(s *State) Result {
-	s.check = checkpoint{s.core.Index, s.Digest()}
-	return s.unchangedResult(core.OK)
-}
-
-// Digest returns the incremental digest of the logical state.
-func (s *State) Digest() uint64 {
-	h := digest.Mix(s.core.Sum, s.core.Revision)
-	h = digest.Mix(h, s.core.ClusterMS)
-	h = digest.Mix(h, uint64(s.core.Wall))
-	h = digest.MixString(h, s.clusterID)
-	dropped, droppedAt := s.history.Dropped()
-	h = digest.Mix(digest.Mix(h, dropped), uint64(droppedAt))
-	if s.unserved {
-		h = digest.Mix(h, 1)
-	}
-	if s.core.Rules > 0 {
-		h = digest.Mix(digest.Mix(h, uint64(s.core.Rules)), s.core.First)
-	}
-	if s.origin > 0 {
-		h = digest.Mix(h, s.origin)
-	}
-	if s.skips.total > 0 {
-		h = digest.MixString(h, string(s.skips.encode(nil)))
-	}
-	if meta := s.appendTopicMeta(nil); len(meta) > 0 {
-		h = digest.MixString(h, string(meta))
-	}
-	for _, v := range s.retention.values() {
-		h = digest.Mix(h, v)
-	}
-	if s.retention.hasBudget() {
-		h = digest.Mix(digest.Mix(h, s.retention.History.EndBytes), uint64(s.retention.LastSeen))
-	}
-	return h
-}
 
 // LastWall returns the wall time of the last entry, in Unix milliseconds.
 func (s *State) LastWall() int64 { return s.core.Wall }

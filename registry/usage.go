@@ -3,9 +3,7 @@ package registry
 import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/history"
-	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
-	"github.com/rollcall/rollcall/registry/record"
 	"github.com/rollcall/rollcall/registry/tables"
 )
 
@@ -88,27 +86,4 @@ func (s *State) MailFootprint(cmd Command) core.Footprint {
 		copies = min(s.presence.Count(c.NS, c.Service).Leases, mail.MaxRecipientLeases)
 	}
 	return mail.MessageFootprint(len(c.Body.Data), copies)
-}
-
-// minorGrowth is by how many bytes a Patch may enlarge a lease without counting as growth.
-const minorGrowth = 256
-
-// Enlarges reports whether a Patch would make the tags and the meta of a live lease considerably larger.
-func (s *State) Enlarges(c *Patch) bool {
-	old, alive := s.leases.Get(c.NS, c.ID)
-	if !alive {
-		return false
-	}
-
-	growth := 0
-	if c.Tags != nil {
-		growth += record.StringsSize(*c.Tags) - record.StringsSize(old.Spec.Tags)
-	}
-	if c.Meta != nil {
-		growth += lease.PairsSize(*c.Meta) - lease.PairsSize(old.Spec.Meta)
-	}
-	if c.Merge != nil {
-		growth += c.Merge.Growth(old.Spec.Meta)
-	}
-	return growth > minorGrowth
 }

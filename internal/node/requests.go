@@ -44,7 +44,7 @@ func (n *Node) joinsLongQueue(cmd registry.Command) bool {
 // isCrowdAck reports whether a command is one of the many acks of a message to a large room.
 func (n *Node) isCrowdAck(cmd registry.Command) bool {
 	c, ok := cmd.(*registry.Ack)
-	return ok && readReplica(n, func(r *registry.Replica) bool { return r.IsCrowdAck(c) })
+	return ok && readReplica(n, func(r *registry.Replica) bool { return r.IsSharedAck(c) })
 }
 
 // awaitApplied waits until this replica has applied a commit.

@@ -3,8 +3,6 @@ package registry
 import (
 	"cmp"
 	"encoding/binary"
-	"maps"
-	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
@@ -186,17 +184,4 @@ func (s *State) updatePinged(slot uint32, g *Grant) *lease.Lease {
 func (s *State) restartPinged(slot uint32) {
 	s.timer.Stop(slot)
 	s.timer.Start(slot, s.leases.At(slot).TTL)
-}
-
-// recentBackupMS is the age up to which a backup counts as complete. Moving a cluster by a backup
-// must not delay the alerts of all its jobs by their TTLs.
-const recentBackupMS = 60_000
-
-// prolongPinged gives every pinged lease a full TTL, since a restore may have lost its last ping.
-func (s *State) prolongPinged() {
-	for _, epoch := range slices.Sorted(maps.Keys(s.leases.Pings())) {
-		slot, _ := s.leases.FindEpoch(epoch)
-		s.leases.Prolong(s.leases.At(slot))
-		s.restartPinged(slot)
-	}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
+	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/presence"
 	"github.com/rollcall/rollcall/registry/record"
 )
@@ -187,7 +188,7 @@ func (s *State) repeatedGrant(c *Grant, slot uint32, alive bool) (Result, bool) 
 	if old == nil {
 		return Result{}, false
 	}
-	return s.deadEpochResult(c.NS, c.ID, old.Epoch), true
+	return s.WhyNotLive(c.NS, c.ID, old.Epoch), true
 }
 
 // presentLease returns the result of a command that did not change the live lease in slot.
@@ -223,229 +224,44 @@ func (s *State) addLease(c *Grant, epoch, replaced uint64) *lease.Lease {
 	return new(s.leases.Copy(slot))
 }
 
-// Patch changes those fields of a live lease that are not nil.
-type Patch struct {
-	NS, ID  string
-	Epoch   uint64
-	State   *lease.State // Alive or Draining
-	Address *string
-	Port    *uint16
-	Tags    *[]string
-	Meta    *[]lease.Pair    // see keepHost
-	Merge   *lease.MetaMerge // applied after Meta; it needs PresenceRules
-	// Check sets Spec.Check, or clears it if it is not critical. It needs PresenceRules. A lease
-	// that stops draining loses its check in any case. See resolveDrain for how it acts with State.
-	Check  *lease.CheckResult
-	Person *PersonPatch // it needs PeopleRules
-}
-
-// Bits that say which fields a Patch changes.
-const (
-	patchState = 1 << iota
-	patchAddress
-	patchPort
-	patchTags
-	patchMeta
-	patchMerge
-	patchCheck
-	patchPerson
-	patchAll = 1<<iota - 1
-)
-
-func (c *Patch) rules() uint32 {
-	if c.Person != nil && c.Person.Stamp != (lease.ProfileStamp{}) {
-		return core.ProfileRules
-	}
-	if c.Person != nil && c.Person.Written != nil {
-		return core.MetaOrderRules
-	}
-	if c.Person != nil {
-		return core.PeopleRules
-	}
-	if c.Merge != nil || c.Check != nil {
-		return core.PresenceRules
-	}
-	return 0
-}
-
-func (*Patch) effect() effect { return changesRecords }
-
-func (c *Patch) size() int {
-	n := namedSize(c.NS, c.ID)
-	if c.Address != nil {
-		n += len(*c.Address)
-	}
-	if c.Tags != nil {
-		n += record.StringsSize(*c.Tags)
-	}
-	if c.Meta != nil {
-		n += lease.PairsSize(*c.Meta)
-	}
-	if c.Merge != nil {
-		n += lease.PairsSize(c.Merge.Set) + record.StringsSize(c.Merge.Remove)
-	}
-	if c.Check != nil {
-		n += len(c.Check.Output)
-	}
-	if c.Person != nil {
-		n += len(c.Person.append(nil))
-	}
-	return n
-}
-
-func (c *Patch) encode(dst []byte) []byte {
-	dst = record.AppendString(record.AppendString(kindPatch.append(dst), c.NS), c.ID)
-	dst = binary.AppendUvarint(dst, c.Epoch)
-	dst = append(dst, record.Bit(c.State != nil, patchState)|record.Bit(c.Address != nil, patchAddress)|
-		record.Bit(c.Port != nil, patchPort)|record.Bit(c.Tags != nil, patchTags)|record.Bit(c.Meta != nil, patchMeta)|
-		record.Bit(c.Merge != nil, patchMerge)|record.Bit(c.Check != nil, patchCheck)|record.Bit(c.Person != nil, patchPerson))
-	if c.State != nil {
-		dst = append(dst, byte(*c.State))
-	}
-	if c.Address != nil {
-		dst = record.AppendString(dst, *c.Address)
-	}
-	if c.Port != nil {
-		dst = binary.AppendUvarint(dst, uint64(*c.Port))
-	}
-	if c.Tags != nil {
-		dst = record.AppendStrings(dst, *c.Tags)
-	}
-	if c.Meta != nil {
-		dst = lease.AppendPairs(dst, *c.Meta)
-	}
-	if c.Merge != nil {
-		dst = record.AppendStrings(lease.AppendPairs(dst, c.Merge.Set), c.Merge.Remove)
-	}
-	if c.Check != nil {
-		dst = record.AppendString(append(dst, record.Bit(c.Check.Critical, 1)), c.Check.Output)
-	}
-	if c.Person != nil {
-		dst = c.Person.append(dst)
-	}
-	return dst
-}
-
-func (*Patch) decode(r *reader, _ commandKind) Command {
-	c := &Patch{NS: r.Text(), ID: r.Text(), Epoch: r.Uvarint()}
-	named := r.Flags(patchAll)
-	if named&patchState != 0 {
-		c.State = new(lease.State(r.Byte()))
-	}
-	if named&patchAddress != 0 {
-		c.Address = new(r.Text())
-	}
-	if named&patchPort != 0 {
-		c.Port = new(r.Uvarint16())
-	}
-	if named&patchTags != 0 {
-		c.Tags = new(r.Texts())
-	}
-	if named&patchMeta != 0 {
-		c.Meta = new(lease.ReadPairs(&r.Reader))
-	}
-	if named&patchMerge != 0 {
-		c.Merge = &lease.MetaMerge{Set: lease.ReadPairs(&r.Reader), Remove: r.Texts()}
-	}
-	if named&patchCheck != 0 {
-		c.Check = &lease.CheckResult{Critical: r.Flags(1) != 0, Output: r.Text()}
-	}
-	if named&patchPerson != 0 {
-		c.Person = r.personPatch()
-	}
-	return c
-}
-
-func (c *Patch) apply(s *State) Result {
-	if c.Person != nil && s.presence.IsBusy() {
-		return s.unchangedResult(core.Busy)
-	}
-	r := s.withNewestProfile(c).applyToLease(s)
-	if c.Person == nil || r.Code != core.OK || r.Lease.Spec.Owner == "" {
-		return r
-	}
-	o := s.presence.Find(c.NS, r.Lease.Spec.Owner)
-	s.presence.Choose(o, c.ID, c.Person.Choice)
-	s.presence.SettleStatus(o)
-	return s.presentLease(core.OK, r.Lease.Slot)
-}
-
-// applyToLease changes some fields of a live lease. That is one event, or none if nothing
-// changes.
-func (c *Patch) applyToLease(s *State) Result {
-	slot, alive := s.leases.FindID(c.NS, c.ID)
-	if !alive || s.leases.At(slot).Epoch != c.Epoch {
-		return s.refuseHolder(c.NS, c.ID, c.Epoch)
-	}
-	before := s.leases.Copy(slot)
-	resolved := *c
-	resolved.State, resolved.Check = s.resolveDrain(c, &before)
-	after := resolved.patched(before)
-	if c.Meta != nil && s.core.Rules >= core.KeptHostRules {
-		after.Spec.Meta = c.keepHost(before.Spec.Meta, after.Spec.Meta)
-	}
-	s.applyKeptDrain(&after)
-	if c.Merge != nil && len(after.Spec.Meta) > lease.MaxMetaPairs {
-		return s.unchangedResult(core.TooMuchMeta)
-	}
-	if visible := s.presence.WritePatchedMeta(c.metaPatch(), &before, &after); !visible {
-		if !lease.SameContent(&before, &after) { // only the order of writes has changed
-			s.core.NextRevision()
-			s.leases.Repack(slot, &after.Spec)
+// resolveRelations returns a Grant with what it inherits from its parent, or the code of a refusal.
+func (s *State) resolveRelations(c Grant) (*Grant, core.Code) {
+	if p := &c.Spec.Parent; c.Spec.IsChild() {
+		slot, alive := s.leases.FindID(s.parentNamespace(c.NS, p), p.ID)
+		if !alive || s.leases.At(slot).Epoch != p.Epoch {
+			return nil, core.NoParent
 		}
-		return s.presentLease(core.OK, slot)
-	}
-	s.core.NextRevision()
-	s.rewriteLease(slot, &after)
-	l := new(s.leases.Copy(slot))
-	s.emitEvent(updateEvent(&before, l), &before, l, nil)
-	return Result{Revision: s.core.Revision, Lease: l, Previous: s.previousTraffic(&before, l), RemainingMS: s.timer.RemainingInEntry(slot)}
-}
-
-// patched returns l with the changes of c. A held lease stays held, and gets the state of c
-// when it is renewed. Holders may set the states Alive and Draining only.
-func (c *Patch) patched(l lease.Lease) lease.Lease {
-	if c.State != nil && (*c.State == lease.Alive || *c.State == lease.Draining) {
-		if l.State == lease.Held {
-			l.Resumes = *c.State
-		} else {
-			l.State = *c.State
+		parent := s.leases.At(slot)
+		if parent.IsChild() || parent.IsPinged() || p.ID == c.ID {
+			return nil, core.BadParent
+		}
+		owner := parent.Relations().Owner
+		if c.Spec.Owner == "" {
+			c.Spec.Owner = owner
+		}
+		p.OwnTTL, p.SameOwner = c.TTL != 0, owner != "" && owner == c.Spec.Owner
+		if !p.OwnTTL {
+			c.TTL = parent.TTL
 		}
 	}
-	if c.Address != nil {
-		l.Spec.Address = *c.Address
+	if s.overOwnerLimit(&c) {
+		return nil, core.OverOwnerLimit
 	}
-	if c.Port != nil {
-		l.Spec.Port = *c.Port
-	}
-	if c.Tags != nil {
-		l.Spec.Tags = *c.Tags
-	}
-	if c.Meta != nil {
-		l.Spec.Meta = *c.Meta
-	}
-	if c.Merge != nil {
-		l.Spec.Meta = c.Merge.ApplyTo(l.Spec.Meta)
-	}
-	if c.Check != nil {
-		l.Spec.Check = *c.Check
-	}
-	if c.Person != nil && l.Spec.Owner != "" {
-		c.Person.applyTo(&l.Spec.Person)
-	}
-	if !l.Spec.Check.Critical || !l.Drains() {
-		l.Spec.Check = lease.CheckResult{}
-	}
-	return l
+	s.presence.AdoptProfile(c.NS, c.Spec.Service, c.Spec.Owner, &c.Spec.Person) // before a takeover ends the lease that has the newest
+	return &c, core.OK
 }
 
-// rewriteLease replaces the lease in a slot by a changed one.
-func (s *State) rewriteLease(slot uint32, to *lease.Lease) {
-	wasPersonal := s.leases.At(slot).IsPersonal()
-	s.leases.Rewrite(slot, to)
-	s.locks.Touch(to.Epoch)
-
-	if to.IsPersonal() != wasPersonal {
-		s.presence.Recount(s.presence.Find(to.NS, to.Spec.Owner), s.leases.At(slot))
+// overOwnerLimit reports whether a Grant would give its owner more leases or devices than it may
+// have. A lease of the same owner that it takes over makes room.
+func (s *State) overOwnerLimit(c *Grant) bool {
+	if c.Spec.Owner == "" {
+		return false
 	}
+	var old lease.Relations
+	if slot, alive := s.leases.FindID(c.NS, c.ID); alive {
+		old = s.leases.At(slot).Relations()
+	}
+	o, same := s.presence.Find(c.NS, c.Spec.Owner), old.Owner == c.Spec.Owner
+	return c.OwnerLimit > 0 && o.Leases >= int(c.OwnerLimit) && !same ||
+		c.Spec.IsDevice() && len(o.Devices) >= mail.MaxDevices && !(same && old.IsDevice())
 }

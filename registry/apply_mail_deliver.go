@@ -68,10 +68,10 @@ func (c *Deliver) apply(s *State) Result {
 	return result
 }
 
-// IsCrowdAck reports whether many other mailboxes are about to acknowledge the same message as c, and no
+// IsSharedAck reports whether many other mailboxes are about to acknowledge the same message as c, and no
 // further message waits for its reader. Only a lease that leaves on close counts, as a browser's does:
 // a gateway may wait for each ack before it sends the next.
-func (s *State) IsCrowdAck(c *Ack) bool {
+func (s *State) IsSharedAck(c *Ack) bool {
 	slot, alive := s.leases.FindID(c.NS, c.ID)
 	return alive && s.mail.SharesOnlyMessage(c.NS, c.ID) && s.leases.At(slot).Relations().OnClose.Leaves
 }

@@ -115,3 +115,17 @@ func (w leaseWriter) SetProfile(ns, id string, epoch uint64, to lease.Person) {
 	patch := Patch{NS: ns, ID: id, Epoch: epoch, Person: &person}
 	patch.applyToLease(w.state)
 }
+
+// indexOwner counts a lease for its owner, if it has one.
+func (s *State) indexOwner(l *lease.Live) {
+	if relations := l.Relations(); relations.Owner != "" {
+		s.presence.AddLease(s.leases.Group(l.Group).NS(), l, &relations)
+	}
+}
+
+func (s *State) unindexOwner(l *lease.Live) {
+	ties := l.Relations()
+	if ties.Owner != "" {
+		s.presence.RemoveLease(s.leases.Group(l.Group).NS(), l, &ties)
+	}
+}

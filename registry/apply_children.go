@@ -64,8 +64,3 @@ func (r *Replica) LimitCascade(step int) {
 func (s *State) Cascading() bool {
 	return s.leases.HasUnsettledChildren() || s.mail.CatchingUp()
 }
-
-// WhyNotLive says why an epoch of an id, such as the parent of a refused Grant, is not live.
-func (s *State) WhyNotLive(ns, id string, epoch uint64) Result {
-	return s.deadEpochResult(ns, id, epoch)
-}

@@ -114,34 +114,6 @@ func (c *Ack) apply(s *State) Result {
 	return newMailResult(s.mail.Ack(c.NS, c.ID, c.UpTo, c.Messages))
 }
 
-// checkEpoch refuses a request whose epoch does not hold the id, because the epoch has ended
-// or never existed. Epoch 0 is not checked.
-func (s *State) checkEpoch(ns, id string, epoch uint64) (Result, bool) {
-	if epoch == 0 {
-		return Result{}, false
-	}
-	slot, alive := s.leases.FindID(ns, id)
-	if alive && s.leases.At(slot).Epoch == epoch {
-		return Result{}, false
-	}
-	s.noteRefusal(ns, id, epoch)
-	if alive {
-		r := s.unchangedResult(core.Superseded)
-		r.CurrentEpoch = s.leases.At(slot).Epoch
-		return r, true
-	}
-	c := s.history.EndOfEpoch(ns, id, epoch)
-	if c == nil {
-		c = s.history.NewestEnd(ns, id)
-	}
-	if c == nil {
-		return s.unchangedResult(core.NotFound), true
-	}
-	r := s.unchangedResult(core.Ended)
-	r.EndRecord = &c.EndRecord
-	return r, true
-}
-
 // Redeliver records that nacked messages were handed to a reader again, so that an Ack up to
 // an offset ends them. The end of their delay is not enough: a reader that is still busy with
 // later messages would then acknowledge a message that nobody has retried.
