@@ -142,19 +142,19 @@ func runCallers(n int, f func(caller uint64)) {
 	wait.Wait()
 }
 
-// BenchmarkMarkHeard measures MarkHeard with so many suspects while 450,000 beats are
+// BenchmarkMarkHeard measures MarkHeard with so many overdue leases while 450,000 beats are
 // waiting.
 func BenchmarkMarkHeard(b *testing.B) {
 	for _, count := range []int{1, 2000, 20_000} {
 		b.Run(fmt.Sprintf("suspects=%d", count), func(b *testing.B) {
 			c := full(b, 450_000)
-			suspects := make([]expiry.Overdue, count)
-			for i := range suspects {
-				suspects[i].Epoch = uint64(i)*1_000 + 500_000
+			overdue := make([]expiry.Overdue, count)
+			for i := range overdue {
+				overdue[i].Epoch = uint64(i)*1_000 + 500_000
 			}
 			b.ReportAllocs()
 			for b.Loop() {
-				c.MarkHeard(suspects)
+				c.MarkHeard(overdue)
 			}
 		})
 	}

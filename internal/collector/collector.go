@@ -12,7 +12,7 @@
 // other command, and blocks until it is committed.
 //
 // There are two queues: renewals, and other commands. A batch has renewals first, then
-// commands in the order of their arrival, then the judge's burials, which never
+// commands in the order of their arrival, then the expiry loop's expirations, which never
 // overtake requests that arrived before them. Both queues are bounded, and further
 // requests are refused, commands before renewals: while renewals take half of their
 // room or more, here or in the frames of followers, nothing else is accepted.
@@ -67,7 +67,7 @@ type Commit struct {
 	Revision uint64 // revision of the registry after the entry
 }
 
-// Batch is the content of one log entry: renewals first, burials last. A batch without
+// Batch is the content of one log entry: renewals first, expirations last. A batch without
 // commands is a barrier. It needs an entry of its own as well.
 type Batch struct {
 	Commands []registry.Command
@@ -107,10 +107,10 @@ type Config struct {
 	// MaxBatchCommands is how many other commands one batch has, and how many renewals
 	// by name. Default 1,024.
 	MaxBatchCommands int
-	// MaxBatchBurials is how many burials one batch has. Default 200, which keep a
+	// MaxBatchExpirations is how many expirations one batch has. Default 200, which keep a
 	// replica with a million leases busy for 3 ms. A single command with more is sent
-	// alone. A batch may have as many urgent burials in addition.
-	MaxBatchBurials int
+	// alone. A batch may have as many urgent expirations in addition.
+	MaxBatchExpirations int
 	// MaxBatchBytes is the estimated size of the other commands and renewals by name in
 	// one batch. Default 1 MiB. A single larger command is sent alone.
 	MaxBatchBytes int
@@ -132,9 +132,9 @@ type Config struct {
 	// MaxCommandBytes is the estimated size of the other commands that may wait. Default
 	// 16 MiB. A single larger command waits alone.
 	MaxCommandBytes int
-	// MaxBurials is how many burials may wait. Default 8,192. The judge finds leases
-	// again whose burials were refused.
-	MaxBurials int
+	// MaxExpirations is how many expirations may wait. Default 8,192. The expiry loop finds leases
+	// again whose expirations were refused.
+	MaxExpirations int
 	// Memory scales the default of MaxGroupBeats. Default: no limit.
 	Memory memory.Limit
 
@@ -161,14 +161,14 @@ func (c *Config) withDefaults() {
 	c.MaxSmallFrames = cmp.Or(c.MaxSmallFrames, 4)
 	c.MaxBatchBeats = cmp.Or(c.MaxBatchBeats, 8000)
 	c.MaxBatchCommands = cmp.Or(c.MaxBatchCommands, 1024)
-	c.MaxBatchBurials = cmp.Or(c.MaxBatchBurials, 200)
+	c.MaxBatchExpirations = cmp.Or(c.MaxBatchExpirations, 200)
 	c.MaxBatchBytes = cmp.Or(c.MaxBatchBytes, 1<<20)
 	c.MaxGroup = cmp.Or(c.MaxGroup, 10_000)
 	c.MaxSingles = cmp.Or(c.MaxSingles, 1<<16)
 	c.MaxGroupBeats = cmp.Or(c.MaxGroupBeats, c.Memory.Renewals(1_000_000))
 	c.MaxCommands = cmp.Or(c.MaxCommands, 4096)
 	c.MaxCommandBytes = cmp.Or(c.MaxCommandBytes, 16<<20)
-	c.MaxBurials = cmp.Or(c.MaxBurials, 8192)
+	c.MaxExpirations = cmp.Or(c.MaxExpirations, 8192)
 	c.MaxLinger = cmp.Or(c.MaxLinger, 20*time.Millisecond)
 	if c.Refusal == nil {
 		c.Refusal = func() error { return nil }
@@ -196,7 +196,7 @@ type Collector struct {
 	commands    queue
 	beatUnit    *unit // the unit that single beats join; if nil, the next beat creates one
 	barrier     *unit // the unit that barriers join
-	burials     burials
+	expirations expirations
 	flights     []*flight
 	beatsDue    time.Time // until when all queued beats can wait, or could; zero if the first could not
 	deferredDue time.Time // until when all deferred commands can wait
@@ -252,12 +252,12 @@ func (c *Collector) Run(ctx context.Context) {
 
 // Attach sets the sink for all further batches; with nil they wait. The previous sink
 // still answers the batches that it has. leading says that s is this node's own log.
-// Only then are burials and the frames of followers accepted, and both are dropped when
+// Only then are expirations and the frames of followers accepted, and both are dropped when
 // the sink changes.
 func (c *Collector) Attach(s Sink, leading bool) {
 	c.mu.Lock()
 	c.attached = &attachment{sink: s, leading: leading && s != nil, commits: s != nil, lastOutcome: time.Now()}
-	c.burials = burials{}
+	c.expirations = expirations{}
 	var frames []*unit
 	for _, q := range []*queue{&c.renewals, &c.commands} {
 		q.forEach(func(u *unit) {
@@ -279,7 +279,7 @@ func (c *Collector) Attach(s Sink, leading bool) {
 // refused.
 func (c *Collector) refuseAll() {
 	c.mu.Lock()
-	c.closed, c.burials = true, burials{}
+	c.closed, c.expirations = true, expirations{}
 	var all []*unit
 	for _, q := range []*queue{&c.renewals, &c.commands} {
 		q.forEach(func(u *unit) {

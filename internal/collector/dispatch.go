@@ -56,7 +56,7 @@ func (c *Collector) fillBatch(now time.Time) (*flight, time.Duration) {
 	c.attached.carried.add(f.load)
 	f.batch.Retryable = f.load.commands == 0
 	f.batch.Background = f.load.urgent+f.load.parts == 0 && c.beatsDue.After(now)
-	f.decisions = c.burials.takeUpTo(c.cfg.MaxBatchBurials, c.renewals.front, c.commands.front)
+	f.decisions = c.expirations.takeUpTo(c.cfg.MaxBatchExpirations, c.renewals.front, c.commands.front)
 	if c.attached.beatsOnly++; f.load.urgent+f.load.parts+len(f.decisions) > 0 || now.Sub(c.attached.lastSent) > c.cfg.MaxLinger {
 		c.attached.beatsOnly = 0
 	}
@@ -67,7 +67,7 @@ func (c *Collector) fillBatch(now time.Time) (*flight, time.Duration) {
 }
 
 func (c *Collector) nothingWaits() bool {
-	return c.renewals.front == nil && c.commands.front == nil && c.burials.isEmpty()
+	return c.renewals.front == nil && c.commands.front == nil && c.expirations.isEmpty()
 }
 
 // nextQueues returns the queues for the next batch. A follower sends renewals and other
@@ -202,7 +202,7 @@ func (c *Collector) decidedUnits(f *flight, err error) []*unit {
 		return f.units
 	}
 	f.target.pauseAfterFailure(time.Now())
-	c.burials = burials{} // a retried unit must not come after burials that arrived later than it
+	c.expirations = expirations{} // a retried unit must not come after expirations that arrived later than it
 	return slices.DeleteFunc(f.units, func(u *unit) bool { return c.retryUnit(u, err) })
 }
 

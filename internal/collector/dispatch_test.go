@@ -47,11 +47,11 @@ func TestOrder(t *testing.T) {
 		first := h.next(t)
 		checkShape(t, first, "")
 
-		bury := &registry.Expire{Expirations: make([]expiry.Expiration, 2)}
+		expire := &registry.Expire{Expirations: make([]expiry.Expiration, 2)}
 		a := b.do(b.ctx, grant("a"))
 		named := b.named("x", 5, 6)
 		one := b.beat(1, 11)
-		if !b.Bury(bury) {
+		if !b.QueueExpiry(expire) {
 			t.Error("the burial was not taken")
 		}
 		group := b.group("shop", pack(7, 1, 8, 2))

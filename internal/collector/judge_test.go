@@ -8,9 +8,9 @@ import (
 	"github.com/rollcall/rollcall/registry/expiry"
 )
 
-// TestBurialsComeLast: a burial waits while any request that arrived before it is
-// waiting. Later requests may overtake the burial, but do not delay it.
-func TestBurialsComeLast(t *testing.T) {
+// TestExpirationsComeLast: an expiration waits while any request that arrived before it is
+// waiting. Later requests may overtake the expiration, but do not delay it.
+func TestExpirationsComeLast(t *testing.T) {
 	bubble(t, Config{MaxInFlight: 1, MaxBatchBeats: 10, MaxBatchCommands: 1}, func(t *testing.T, b *bench) {
 		h := newHand()
 		b.Attach(h, true)
@@ -21,7 +21,7 @@ func TestBurialsComeLast(t *testing.T) {
 		b.do(b.ctx, grant("a"))
 		b.do(b.ctx, grant("b"))
 		b.do(b.ctx, grant("c"))
-		b.Bury(&registry.Expire{Expirations: make([]expiry.Expiration, 3)})
+		b.QueueExpiry(&registry.Expire{Expirations: make([]expiry.Expiration, 3)})
 		b.group("n", span(1, 7))
 		b.do(b.ctx, grant("d"))
 		for _, want := range []string{
@@ -37,16 +37,16 @@ func TestBurialsComeLast(t *testing.T) {
 	})
 }
 
-// TestBurialsLeaveInParts: a large number of burials is sent in several batches, with
+// TestExpirationsLeaveInParts: a large number of expirations is sent in several batches, with
 // other requests between them, so that these do not wait long.
-func TestBurialsLeaveInParts(t *testing.T) {
-	bubble(t, Config{MaxInFlight: 1, MaxBatchBurials: 5}, func(t *testing.T, b *bench) {
+func TestExpirationsLeaveInParts(t *testing.T) {
+	bubble(t, Config{MaxInFlight: 1, MaxBatchExpirations: 5}, func(t *testing.T, b *bench) {
 		h := newHand()
 		b.Attach(h, true)
 		b.await(b.ctx)
 		last := h.next(t)
 		for _, n := range []int{2, 2, 3, 9, 1} {
-			b.Bury(&registry.Expire{Expirations: make([]expiry.Expiration, n)})
+			b.QueueExpiry(&registry.Expire{Expirations: make([]expiry.Expiration, n)})
 		}
 		b.do(b.ctx, grant("a"))
 		for _, want := range []string{"grant-a expire2 expire2 ", "expire3 ", "expire9 ", "expire1 "} {
@@ -57,18 +57,18 @@ func TestBurialsLeaveInParts(t *testing.T) {
 	})
 }
 
-func TestUrgentBurialsOvertakeOnlyBurials(t *testing.T) {
-	bubble(t, Config{MaxInFlight: 1, MaxBatchBurials: 5, MaxBatchCommands: 1}, func(t *testing.T, b *bench) {
+func TestUrgentExpirationsOvertakeOnlyExpirations(t *testing.T) {
+	bubble(t, Config{MaxInFlight: 1, MaxBatchExpirations: 5, MaxBatchCommands: 1}, func(t *testing.T, b *bench) {
 		h := newHand()
 		b.Attach(h, true)
 		b.await(b.ctx)
 		last := h.next(t)
 		for range 3 {
-			b.Bury(&registry.Expire{Expirations: make([]expiry.Expiration, 5)})
+			b.QueueExpiry(&registry.Expire{Expirations: make([]expiry.Expiration, 5)})
 		}
 		b.do(b.ctx, grant("a"))
 		b.do(b.ctx, grant("b"))
-		b.BuryUrgently(&registry.Expire{Expirations: make([]expiry.Expiration, 1)})
+		b.QueueUrgentExpiry(&registry.Expire{Expirations: make([]expiry.Expiration, 1)})
 		for _, want := range []string{"grant-a expire5 ", "grant-b expire1 expire5 ", "expire5 "} {
 			last.commit(1)
 			last = h.next(t)
@@ -77,24 +77,24 @@ func TestUrgentBurialsOvertakeOnlyBurials(t *testing.T) {
 	})
 }
 
-func TestBurialsAreDropped(t *testing.T) {
+func TestExpirationsAreDropped(t *testing.T) {
 	one := &registry.Expire{Expirations: make([]expiry.Expiration, 1)}
-	bubble(t, Config{MaxInFlight: 1, MaxBurials: 2}, func(t *testing.T, b *bench) {
+	bubble(t, Config{MaxInFlight: 1, MaxExpirations: 2}, func(t *testing.T, b *bench) {
 		h, stream := newHand(), newHand()
-		if b.Bury(one) {
+		if b.QueueExpiry(one) {
 			t.Error("taken without a sink")
 		}
 		b.Attach(h, true)
-		b.Bury(one) // in flight
+		b.QueueExpiry(one) // in flight
 		s := h.next(t)
 		checkShape(t, s, "expire1 ")
 		for i, want := range []bool{true, true, false} {
-			if b.Bury(one) != want {
+			if b.QueueExpiry(one) != want {
 				t.Errorf("burial %d: taken is %v", i, !want)
 			}
 		}
 		b.Attach(stream, false)
-		if b.Bury(one) {
+		if b.QueueExpiry(one) {
 			t.Error("taken by a follower")
 		}
 		s.fail(ErrNoLeader)
@@ -106,9 +106,9 @@ func TestBurialsAreDropped(t *testing.T) {
 
 // renewalWaits says whether the collector has a renewal of the epoch with a higher seq.
 func renewalWaits(c *Collector, epoch, seq uint64) bool {
-	suspects := []expiry.Overdue{{Epoch: epoch, Seq: seq}}
-	c.MarkHeard(suspects)
-	return suspects[0].Heard
+	overdue := []expiry.Overdue{{Epoch: epoch, Seq: seq}}
+	c.MarkHeard(overdue)
+	return overdue[0].Heard
 }
 
 func TestMarkHeardSeesAllThatIsNotAnswered(t *testing.T) {
@@ -122,7 +122,7 @@ func TestMarkHeardSeesAllThatIsNotAnswered(t *testing.T) {
 		b.group("", pack(21, 7, 22, 7))
 		b.named("x", 23, 9)
 		b.forward(&registry.Renew{Beats: pack(24, 2)}, grant("a"), &registry.Renew{NS: "n", Beats: pack(25, 2)})
-		suspects := []expiry.Overdue{
+		overdue := []expiry.Overdue{
 			{Epoch: 1, Seq: 0, Heard: true}, // Heard is the expected result
 			{Epoch: 16, Seq: 0, Heard: true},
 			{Epoch: 17, Seq: 0},
@@ -134,17 +134,17 @@ func TestMarkHeardSeesAllThatIsNotAnswered(t *testing.T) {
 			{Epoch: 25, Seq: 1, Heard: true},
 			{Epoch: 99, Seq: 0},
 		}
-		asked := slices.Clone(suspects)
+		asked := slices.Clone(overdue)
 		for i := range asked {
 			asked[i].Heard = false
 		}
 		b.MarkHeard(asked)
-		for i, want := range suspects {
+		for i, want := range overdue {
 			if asked[i] != want {
 				t.Errorf("got %+v, want %+v", asked[i], want)
 			}
 		}
-		for _, want := range suspects {
+		for _, want := range overdue {
 			if want.Heard && renewalWaits(b.Collector, want.Epoch, want.Seq+1) {
 				t.Errorf("epoch %d was heard of beyond the seq that came", want.Epoch)
 			}
@@ -173,14 +173,14 @@ func full(t testing.TB, beats int) *Collector {
 }
 
 // TestMarkHeardKeepsNothingOfTheBeats: the memory that MarkHeard allocates depends on
-// the number of suspects and groups, not on the number of waiting beats.
+// the number of overdue leases and groups, not on the number of waiting beats.
 func TestMarkHeardKeepsNothingOfTheBeats(t *testing.T) {
 	c := full(t, 450_000)
-	suspects := []expiry.Overdue{{Epoch: 450_000}, {Epoch: 450_001}}
-	if n := testing.AllocsPerRun(5, func() { c.MarkHeard(suspects) }); n > 20 {
+	overdue := []expiry.Overdue{{Epoch: 450_000}, {Epoch: 450_001}}
+	if n := testing.AllocsPerRun(5, func() { c.MarkHeard(overdue) }); n > 20 {
 		t.Errorf("%v allocations while 450,000 beats wait in 45 groups", n)
 	}
-	if !suspects[0].Heard || suspects[1].Heard {
-		t.Errorf("got %+v", suspects)
+	if !overdue[0].Heard || overdue[1].Heard {
+		t.Errorf("got %+v", overdue)
 	}
 }

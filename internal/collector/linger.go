@@ -21,7 +21,7 @@ func (c *Collector) departure() time.Time {
 	if until := c.deferredUntil(); !until.IsZero() {
 		return later(a.pausedUntil, until)
 	}
-	if !c.waiting.isSmall() || !c.burials.isEmpty() {
+	if !c.waiting.isSmall() || !c.expirations.isEmpty() {
 		return a.pausedUntil
 	}
 	at := later(a.pausedUntil, later(c.lingersUntil(), a.returning.awaitedUntil(&c.waiting)))
@@ -48,7 +48,7 @@ func (c *Collector) deferUnit(u *unit, step time.Duration) {
 // deferredUntil returns when a batch of deferred commands leaves, and zero for any other batch.
 func (c *Collector) deferredUntil() time.Time {
 	w := &c.waiting
-	if w.deferred == 0 || w.deferred < w.parts || w.deferred >= c.cfg.MaxBatchCommands || w.urgent > 0 || !c.burials.isEmpty() {
+	if w.deferred == 0 || w.deferred < w.parts || w.deferred >= c.cfg.MaxBatchCommands || w.urgent > 0 || !c.expirations.isEmpty() {
 		return time.Time{}
 	}
 	if c.renewals.front == nil {

@@ -37,7 +37,7 @@ func TestLinger(t *testing.T) {
 		{"and so does a frame", true, func(b *bench) { b.linger(80); b.forward(&registry.Renew{Beats: span(1, 2)}) }, 0},
 		{"a command does not wait", true, func(b *bench) { b.linger(80); b.do(b.ctx, grant("a")) }, 0},
 		{"nor a barrier", true, func(b *bench) { b.linger(80); b.await(b.ctx) }, 0},
-		{"nor an expiry", true, func(b *bench) { b.linger(80); b.Bury(&registry.Expire{}) }, 0},
+		{"nor an expiry", true, func(b *bench) { b.linger(80); b.QueueExpiry(&registry.Expire{}) }, 0},
 		{"nor a renewal by name", true, func(b *bench) { b.named("x", 1, 1) }, 0},
 		{"a command that may linger", true, func(b *bench) { b.do(b.ctx, &registry.Contend{}) }, 5 * time.Millisecond},
 		{"in a frame, too", true, func(b *bench) { b.forward(&registry.Contend{}) }, 5 * time.Millisecond},
@@ -164,7 +164,7 @@ func TestSmallBatchWaitsForTheEntryInFlight(t *testing.T) {
 		{"or stays away", func(_ *bench, first sent) { first.commit(1) }, time.Millisecond + returnWait + returnStep},
 		{"or slow", func(b *bench, _ sent) { b.do(b.ctx, grant("c")) }, 10 * time.Millisecond},
 		{"or the batch is large", func(b *bench, _ sent) { b.group("n", span(1, smallCount)) }, time.Millisecond},
-		{"or a lease expires", func(b *bench, _ sent) { b.Bury(&registry.Expire{}) }, time.Millisecond},
+		{"or a lease expires", func(b *bench, _ sent) { b.QueueExpiry(&registry.Expire{}) }, time.Millisecond},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			bubble(t, usual(), func(t *testing.T, b *bench) {

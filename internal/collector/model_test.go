@@ -124,7 +124,7 @@ func packKeys(keys []uint64) (beats registry.Beats) {
 
 // look records the content of a batch, and checks its limits.
 func (m *model) look(e *entry) {
-	beats, named, others, buried := 0, 0, 0, false
+	beats, named, others, expired := 0, 0, 0, false
 	for _, cmd := range e.Commands {
 		switch cmd := cmd.(type) {
 		case *registry.Renew:
@@ -145,14 +145,14 @@ func (m *model) look(e *entry) {
 			e.keys[key] = true
 			others++
 		case *registry.Expire:
-			buried = true
+			expired = true
 			continue
 		}
-		if buried {
+		if expired {
 			m.fail("a burial is not last")
 		}
 	}
-	if buried && !e.sink.leading {
+	if expired && !e.sink.leading {
 		m.fail("a burial was sent to a sink that does not lead")
 	}
 	if beats+named > 0 && others > 0 && !e.sink.leading {
@@ -220,7 +220,7 @@ func (m *model) take(s step) {
 	case "frame":
 		m.frame(s)
 	case "bury":
-		m.b.Bury(&registry.Expire{Expirations: make([]expiry.Expiration, 1)})
+		m.b.QueueExpiry(&registry.Expire{Expirations: make([]expiry.Expiration, 1)})
 	case "commit", "lose", "unsend", "refuse":
 		if flying := m.flying(nil); len(flying) > 0 {
 			m.end(flying[s.A%len(flying)], s.What)

@@ -29,9 +29,9 @@ func heaviest() []registry.Command {
 	state, port := lease.Draining, uint16(math.MaxUint16)
 	tags, meta := []string{text, ""}, []lease.Pair{{Key: text, Value: text}, {}}
 	messages := make([]mail.MessageID, 1000)
-	burials := make([]expiry.Expiration, 200)
-	for i := range burials {
-		burials[i] = expiry.Expiration{Epoch: math.MaxUint64, Seq: math.MaxUint64, AgeMS: math.MaxUint32}
+	expirations := make([]expiry.Expiration, 200)
+	for i := range expirations {
+		expirations[i] = expiry.Expiration{Epoch: math.MaxUint64, Seq: math.MaxUint64, AgeMS: math.MaxUint32}
 	}
 	spec := lease.Spec{Service: ns, Address: text, Port: port, Tags: tags, Meta: meta}
 	return []registry.Command{
@@ -47,7 +47,7 @@ func heaviest() []registry.Command {
 		}},
 		&registry.RevokeToken{ID: id, FirstTokens: make([][32]byte, 8)},
 		&registry.SetQuotas{Quotas: policy.Quotas{Leases: math.MaxUint32, MailBytes: math.MaxUint64}},
-		&registry.Expire{Term: math.MaxUint64, StallMS: math.MaxUint32, Expirations: burials},
+		&registry.Expire{Term: math.MaxUint64, StallMS: math.MaxUint32, Expirations: expirations},
 		&registry.Serve{Term: math.MaxUint64, ClusterID: ns, Retention: registry.Retention{
 			History: history.Limits{EndMS: math.MaxUint64, EndMax: math.MaxUint32, EventMS: math.MaxUint64, EventMax: math.MaxUint32, EventBytes: math.MaxUint64},
 			Mail: mail.Limits{
@@ -56,7 +56,7 @@ func heaviest() []registry.Command {
 			},
 		}},
 		&registry.Check{},
-		&registry.Hold{Term: math.MaxUint64, NS: ns, Service: ns, Reason: text, MaxMS: math.MaxUint64, RestMS: math.MaxUint64, Expirations: burials},
+		&registry.Hold{Term: math.MaxUint64, NS: ns, Service: ns, Reason: text, MaxMS: math.MaxUint64, RestMS: math.MaxUint64, Expirations: expirations},
 		&registry.Release{NS: ns, Service: ns},
 		&registry.Send{NS: ns, ID: id, TTL: math.MaxUint64, Body: mail.Body{From: text, Binary: true, Data: make([]byte, 1<<20), Wall: math.MaxInt64}},
 		&registry.Ack{NS: ns, ID: id, Epoch: math.MaxUint64, UpTo: math.MaxUint64, Messages: messages},

@@ -286,7 +286,7 @@ func TestStop(t *testing.T) {
 		if a := got(t, flying); a.err != nil {
 			t.Error(a.err)
 		}
-		if c.Bury(&registry.Expire{}) {
+		if c.QueueExpiry(&registry.Expire{}) {
 			t.Error("a burial was taken")
 		}
 	})

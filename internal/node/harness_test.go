@@ -117,7 +117,7 @@ const clientHost = "10.0.9.9"
 // Tests name a variable leader, which hides the package.
 const (
 	checkEvery = leader.CheckEvery
-	maxJudged  = leader.MaxSuspects
+	maxDecided = leader.MaxOverdue
 )
 
 // sleep waits for a time that is virtual in a bubble.

@@ -181,7 +181,7 @@ func TestMassExpiryIsDecidedAtThePaceOfTheLog(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		r := c.startNode(1, 1)
 		c.awaitReady()
-		for batch := range 3 * maxJudged / 1000 {
+		for batch := range 3 * maxDecided / 1000 {
 			grants := make([]registry.Grant, 1000)
 			for i := range grants {
 				grants[i] = registry.Grant{NS: "default", ID: fmt.Sprint(batch, "-", i), TTL: 1000}
@@ -193,10 +193,10 @@ func TestMassExpiryIsDecidedAtThePaceOfTheLog(t *testing.T) {
 		c.delayWrites(50 * time.Millisecond)
 		most := 0
 		for end := time.Now().Add(5 * time.Second); time.Now().Before(end); sleep(expiry.TickEvery) {
-			most = max(most, r.collector.QueuedBurials())
+			most = max(most, r.collector.QueuedExpirations())
 		}
 		c.delayWrites(0)
-		if left := r.countLeases(); left > 0 || most < maxJudged || most >= 2*maxJudged {
+		if left := r.countLeases(); left > 0 || most < maxDecided || most >= 2*maxDecided {
 			c.t.Errorf("%d leases are left, and up to %d decisions waited", left, most)
 		}
 	})
@@ -211,7 +211,7 @@ func TestLockPassesOnDuringMassExpiry(t *testing.T) {
 				c.t.Fatal(err)
 			}
 		}
-		for batch := range 3 * maxJudged / 1000 {
+		for batch := range 3 * maxDecided / 1000 {
 			grants := make([]registry.Grant, 1000)
 			for i := range grants {
 				grants[i] = registry.Grant{NS: "default", ID: fmt.Sprint(batch, "-", i), TTL: 1000}
@@ -225,7 +225,7 @@ func TestLockPassesOnDuringMassExpiry(t *testing.T) {
 		defer c.delayWrites(0)
 		sleep((1100 + 250) * time.Millisecond)
 		holder := readReplica(r.Node, func(r *registry.Replica) string { return r.Locks().Status("default", "lock", 0).Holders[0].ID })
-		if left := r.countLeases(); holder != "lock:2" || left < maxJudged {
+		if left := r.countLeases(); holder != "lock:2" || left < maxDecided {
 			c.t.Errorf("%s holds the lock while %d leases are left", holder, left)
 		}
 	})

@@ -21,7 +21,7 @@ import (
 // metrics are the metrics of package node itself.
 type metrics struct {
 	lateness prometheus.Histogram
-	buried   prometheus.Counter
+	expired  prometheus.Counter
 	holds    prometheus.Counter
 
 	progress   *telemetry.Progress
@@ -39,7 +39,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			Help:    "How long after its TTL a lease expired, as measured by the leader that expired it.",
 			Buckets: []float64{.025, .05, .075, .1, .15, .2, .25, .5, 1, 2.5, 5, 10},
 		}),
-		buried: prometheus.NewCounter(prometheus.CounterOpts{
+		expired: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "rollcall_leases_expired_total",
 			Help: "Leases whose expiry this node applied.",
 		}),
@@ -48,7 +48,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		Name: "rollcall_holds_total",
 		Help: "Holds that began, as this node applied them: too many leases of a scope fell silent at once.",
 	})
-	reg.MustRegister(m.lateness, m.buried, m.holds)
+	reg.MustRegister(m.lateness, m.expired, m.holds)
 	return m
 }
 
@@ -163,7 +163,7 @@ func (m *metrics) countOutcome(o *registry.Outcome) {
 			if e.EndRecord.WithParent && catalog.IsRecordNS(e.NS) { // no client sees it
 				continue
 			}
-			m.buried.Inc()
+			m.expired.Inc()
 			if !e.EndRecord.WithParent { // else it repeats the lateness of the parent
 				m.lateness.Observe(float64(e.EndRecord.OverdueMS) / 1000)
 			}

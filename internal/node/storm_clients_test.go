@@ -44,11 +44,11 @@ type ack struct {
 
 // stormCounts counts what the clients did. A storm in which they did too little proves
 // nothing, and fails.
-type stormCounts struct{ renewals, buried, linearizable, local, refused, sent, mailRead, pushed int }
+type stormCounts struct{ renewals, expired, linearizable, local, refused, sent, mailRead, pushed int }
 
 func (s *stormCounts) add(o stormCounts) {
 	s.renewals += o.renewals
-	s.buried += o.buried
+	s.expired += o.expired
 	s.linearizable += o.linearizable
 	s.local += o.local
 	s.refused += o.refused
@@ -147,7 +147,7 @@ func (w *leaseClient) checkEnd(a answer) {
 	if p.Certificate == nil || p.Certificate.LastSeq < w.seq {
 		w.t.Errorf("%s was acknowledged %d, and ended so: %s", w.id, w.seq, a.body)
 	}
-	w.counts.buried++
+	w.counts.expired++
 	w.epoch = 0
 }
 

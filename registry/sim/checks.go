@@ -341,8 +341,8 @@ func (g *oracle) checkExpire(n *node, e *entry, x *registry.Expire, events []his
 			g.w.fail("promise 5: epoch %d is buried, but had ended before", c.Epoch)
 			return
 		}
-		g.w.report.Burials++
-		g.checkBurial(e, l, c)
+		g.w.report.Expirations++
+		g.checkExpiration(e, l, c)
 		g.checkLateness(l)
 		g.checkSteadyClient(l)
 		g.endLease(&events[i], l, lease.CauseExpired)
@@ -359,8 +359,8 @@ func buriedBy(events []history.Event, epoch uint64) bool {
 	return slices.ContainsFunc(events, func(ev history.Event) bool { return ev.Epoch == epoch })
 }
 
-// checkBurial checks which node ended a lease, when, and what the certificate says.
-func (g *oracle) checkBurial(e *entry, l *leaseModel, c *lease.EndRecord) {
+// checkExpiration checks which node ended a lease, when, and what the certificate says.
+func (g *oracle) checkExpiration(e *entry, l *leaseModel, c *lease.EndRecord) {
 	silent := e.decided - l.committed
 	age := time.Duration(c.LastRenewalAgeMS) * time.Millisecond
 	wrong := time.Duration(g.latest-g.earliest) * time.Millisecond // error of an age that is computed from two wall clocks

@@ -51,7 +51,7 @@ type collector struct {
 	unanswered []uint32 // received from clients and not answered yet
 	beats      []uint32
 	commands   []uint32
-	burial     *registry.Expire
+	expiration *registry.Expire
 	holds      []registry.Command // they follow burial
 	judged     time.Duration      // when the judge decided burial
 	proposed   []*entry
@@ -147,22 +147,22 @@ func (n *node) isUnreachable() bool {
 	return since != 0 && n.w.now-since > expiry.StallAfter
 }
 
-// queueBurials queues burials behind all waiting requests. If some are queued already,
+// queueExpirations queues burials behind all waiting requests. If some are queued already,
 // it adds to them.
-func (n *node) queueBurials(x *registry.Expire) {
-	if b := n.burial; b != nil && b.Term == x.Term {
+func (n *node) queueExpirations(x *registry.Expire) {
+	if b := n.expiration; b != nil && b.Term == x.Term {
 		b.Expirations = append(b.Expirations, x.Expirations...)
 		b.StallMS = max(b.StallMS, x.StallMS)
 		x = b
 	}
-	n.burial, n.judged = x, n.w.now
+	n.expiration, n.judged = x, n.w.now
 	n.proposeBatch()
 }
 
 // proposeBatch proposes all queued requests as one entry, unless too many batches are
 // in flight.
 func (n *node) proposeBatch() {
-	if n.leadTerm == 0 || len(n.proposed) >= inFlight || len(n.beats)+len(n.commands)+len(n.holds) == 0 && n.burial == nil {
+	if n.leadTerm == 0 || len(n.proposed) >= inFlight || len(n.beats)+len(n.commands)+len(n.holds) == 0 && n.expiration == nil {
 		return
 	}
 	e := n.w.newEntry(n, nil)
@@ -176,7 +176,7 @@ func (n *node) proposeBatch() {
 	if !n.propose(e) {
 		return // certainly not proposed; the requests wait until the process notices that it does not lead
 	}
-	n.beats, n.commands, n.burial, n.holds = n.beats[:0], n.commands[:0], nil, nil
+	n.beats, n.commands, n.expiration, n.holds = n.beats[:0], n.commands[:0], nil, nil
 }
 
 // packBeat adds a heartbeat to a batch. If this replica knows the epoch, only the epoch
@@ -200,8 +200,8 @@ func (n *node) packCommands(e *entry) {
 		e.requests = append(e.requests, r)
 		e.content.Commands = append(e.content.Commands, n.w.requests[r].command)
 	}
-	if n.burial != nil {
-		e.content.Commands = append(e.content.Commands, n.burial)
+	if n.expiration != nil {
+		e.content.Commands = append(e.content.Commands, n.expiration)
 		e.decided = n.judged
 	}
 	e.content.Commands = append(e.content.Commands, n.holds...)
@@ -330,7 +330,7 @@ func (n *node) startLeading() {
 // stopLeading empties the leader's queues. Followers send their requests to the next
 // leader, and so does this node when it knows one.
 func (n *node) stopLeading() {
-	n.burial, n.holds = nil, nil
+	n.expiration, n.holds = nil, nil
 	for _, list := range [...][]uint32{n.beats, n.commands} {
 		for _, r := range list {
 			if req := &n.w.requests[r]; req.state == sent {

@@ -232,13 +232,13 @@ func (n *node) tick() {
 	mono := n.monotonic()
 	n.replica.Expiry().Tick(mono)
 	if n.leadTerm != 0 {
-		n.judgeLeases(mono)
+		n.expireLeases(mono)
 		n.proposeForOverdue(mono)
 	}
 }
 
-// judgeLeases proposes to end the leases that the replica reports as due.
-func (n *node) judgeLeases(mono time.Duration) {
+// expireLeases proposes to end the leases that the replica reports as due.
+func (n *node) expireLeases(mono time.Duration) {
 	lost := n.w.now < n.lostUntil
 	if lost {
 		n.returns.interrupt(n.moment())
@@ -256,22 +256,22 @@ func (n *node) judgeLeases(mono time.Duration) {
 		n.stuckEnd = n.w.now
 	}
 	n.stuck = stuck
-	suspects := n.replica.Expiry().ListOverdue(mono, 100)
-	for i := range suspects {
-		s := &suspects[i]
+	overdue := n.replica.Expiry().ListOverdue(mono, 100)
+	for i := range overdue {
+		s := &overdue[i]
 		s.Heard = n.hasWaitingRenewal(s.Epoch, s.Seq)
 		if l := n.w.oracle.leaseOf(s.Epoch); l != nil && n.w.oracle.parentIsSilent(n, l) {
 			n.w.oracle.noteWaiting(s.Epoch)
 		}
 	}
-	x, holds := n.replica.Decide(mono, 100, suspects)
+	x, holds := n.replica.Decide(mono, 100, overdue)
 	for _, h := range holds {
 		n.w.oracle.checkDecision(n, &registry.Expire{Term: h.Term, Expirations: h.Expirations})
 		n.holds = append(n.holds, h)
 	}
 	if x != nil {
 		n.w.oracle.checkDecision(n, x)
-		n.queueBurials(x)
+		n.queueExpirations(x)
 	} else if len(holds) > 0 {
 		n.proposeBatch()
 	}

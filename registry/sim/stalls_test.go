@@ -130,11 +130,11 @@ func (w *listener) judge() []expiry.Expiration {
 		return nil
 	}
 	w.r.Expiry().SetCommitStall(w.mono, w.stalled)
-	suspects := w.r.Expiry().ListOverdue(w.mono, 10)
-	for i := range suspects {
-		suspects[i].Heard = w.arrives > 0 && suspects[i].Epoch == w.living
+	overdue := w.r.Expiry().ListOverdue(w.mono, 10)
+	for i := range overdue {
+		overdue[i].Heard = w.arrives > 0 && overdue[i].Epoch == w.living
 	}
-	if x, _ := w.r.Decide(w.mono, 10, suspects); x != nil {
+	if x, _ := w.r.Decide(w.mono, 10, overdue); x != nil {
 		return x.Expirations
 	}
 	return nil
@@ -142,19 +142,19 @@ func (w *listener) judge() []expiry.Expiration {
 
 // run returns after how long the silent lease was ended, without the stalls.
 func (w *listener) run() time.Duration {
-	for buried := time.Duration(0); ; w.mono += expiry.TickEvery {
+	for expired := time.Duration(0); ; w.mono += expiry.TickEvery {
 		w.turn()
 		w.client()
 		for _, b := range w.judge() {
 			if b.Epoch == w.living {
 				w.t.Fatalf("seed %d: at %v the living client is to be buried; T %v, stalls %v in all, kept %v", w.seed, w.mono, w.ttl, w.stalls, w.keeps)
 			}
-			if buried == 0 {
-				buried = w.mono - w.stalls
+			if expired == 0 {
+				expired = w.mono - w.stalls
 			}
 		}
 		if w.mono > 20*w.ttl {
-			return buried
+			return expired
 		}
 	}
 }
@@ -167,12 +167,12 @@ func TestStallsNeitherDelayNorCauseEnds(t *testing.T) {
 	latest := 0.0
 	for seed := range uint64(300) {
 		w := newListener(t, seed+1)
-		buried := w.run()
-		if buried == 0 || buried > w.ttl*3/2+200*time.Millisecond && !w.changes {
-			t.Fatalf("seed %d: T %v, the silent lease was buried after %v beside the stalls", w.seed, w.ttl, buried)
+		expired := w.run()
+		if expired == 0 || expired > w.ttl*3/2+200*time.Millisecond && !w.changes {
+			t.Fatalf("seed %d: T %v, the silent lease was buried after %v beside the stalls", w.seed, w.ttl, expired)
 		}
 		if !w.changes {
-			latest = max(latest, buried.Seconds()/w.ttl.Seconds())
+			latest = max(latest, expired.Seconds()/w.ttl.Seconds())
 		}
 	}
 	t.Logf("the latest burial came after %.2f T beside the stalls", latest)

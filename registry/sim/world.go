@@ -57,7 +57,7 @@ type Options struct {
 // Report counts what happened in a run.
 type Report struct {
 	Leaders, Pauses, Suspends, Crashes, Partitions, Stalls int // faults, and elections that were won
-	Grants, Renewals, Duplicates, Burials, Leaves          int // committed
+	Grants, Renewals, Duplicates, Expirations, Leaves      int // committed
 	Entries, Lost                                          int // committed; proposed but lost
 	Acked                                                  int // answers that clients got
 	Bounded                                                int // how often the latest end of a silent lease was checked
@@ -85,7 +85,7 @@ func (r *Report) Add(o Report) {
 	r.Grants += o.Grants
 	r.Renewals += o.Renewals
 	r.Duplicates += o.Duplicates
-	r.Burials += o.Burials
+	r.Expirations += o.Expirations
 	r.Leaves += o.Leaves
 	r.Entries += o.Entries
 	r.Lost += o.Lost

@@ -37,7 +37,7 @@ func TestEverythingHappens(t *testing.T) {
 		}
 	}
 	for name, count := range map[string]int{
-		"grants": r.Grants, "renewals": r.Renewals, "duplicates": r.Duplicates, "burials": r.Burials, "bounds": r.Bounded,
+		"grants": r.Grants, "renewals": r.Renewals, "duplicates": r.Duplicates, "burials": r.Expirations, "bounds": r.Bounded,
 		"messages": r.Messages, "answers about mail": r.Mail,
 		"watched": r.Watched,
 	} {

@@ -97,8 +97,8 @@ func (f *Filter) Match(e *history.Event) (matches, leaves bool) {
 	return v.matches, v.leaves
 }
 
-// Sieve returns a sieve that every matching event passes. Everything has none.
-func (f *Filter) Sieve() *history.BlockFilter {
+// BlockFilter returns a block filter that every matching event passes. Everything has none.
+func (f *Filter) BlockFilter() *history.BlockFilter {
 	in := history.Interest{NS: f.NS, Service: f.Service, Prefix: f.Prefix, Tags: f.Tags, IDs: f.IDs, Owners: f.Owners}
 	if f.ID != "" {
 		in.IDs = []string{f.ID}

@@ -22,12 +22,12 @@ type Subscription struct {
 	links  []uint32 // slots of its topics, sorted
 	closed bool
 
-	ready atomic.Bool // see Ready
-	wake  func()
-	woken chan struct{}        // which wake makes ready; nil after SubscribeFunc
-	kept  bool                 // Begin has found that the log has all events after cursor; for the reader only
-	sieve *history.BlockFilter // of the filter, while the subscription is behind the ring; likewise
-	began uint64               // the registry's revision at Begin, which the hub may not have delivered yet; likewise
+	ready  atomic.Bool // see Ready
+	wake   func()
+	woken  chan struct{}        // which wake makes ready; nil after SubscribeFunc
+	kept   bool                 // Begin has found that the log has all events after cursor; for the reader only
+	blocks *history.BlockFilter // of the filter, while the subscription is behind the ring; likewise
+	began  uint64               // the registry's revision at Begin, which the hub may not have delivered yet; likewise
 
 	hub    *Hub
 	slot   uint32        // in topics.subscriptions
@@ -115,7 +115,7 @@ func (s *Subscription) NextWithin(limit Limit) (events []Event, upTo uint64, err
 	b := reading{left: limit}
 	upTo, ok, err := s.fromRing(&b)
 	if ok || err != nil {
-		s.sieve = nil
+		s.blocks = nil
 	} else {
 		upTo, err = s.fromLog(&b, upTo)
 	}
@@ -295,7 +295,7 @@ func (s *Subscription) fromLog(b *reading, after uint64) (upTo uint64, err error
 	}
 	s.finishRead(known, i == len(found))
 	if s.live {
-		s.sieve = nil
+		s.blocks = nil
 	}
 	upTo = s.cursor
 	h.mu.Unlock()
@@ -312,11 +312,11 @@ func (s *Subscription) fromLog(b *reading, after uint64) (upTo uint64, err error
 func (s *Subscription) readLog(after uint64) (events []history.Event, known uint64, kept bool) {
 	cfg := &s.hub.cfg
 	if cfg.Sift != nil && !s.filter.all {
-		if s.sieve == nil {
+		if s.blocks == nil {
 			f := s.Filter()
-			s.sieve = f.Sieve()
+			s.blocks = f.BlockFilter()
 		}
-		return cfg.Sift(s.sieve, after, logBatch)
+		return cfg.Sift(s.blocks, after, logBatch)
 	}
 	known = cfg.Revision() // read before the log, so that the log has all events up to it
 	if events, _, kept = cfg.Log(after, logBatch); len(events) == logBatch {

@@ -100,9 +100,9 @@ func (f *Feed) skipOthers(ns string, after uint64) uint64 {
 		for upTo := after; upTo < first; {
 			var events []history.Event
 			var kept bool
-			sieve, before := history.NewBlockFilter(history.Interest{NS: name}), upTo
+			blocks, before := history.NewBlockFilter(history.Interest{NS: name}), upTo
 			f.node.View(func(r *registry.Replica, _ time.Duration) {
-				events, upTo, kept = r.History().FilterEvents(sieve, before, 1)
+				events, upTo, kept = r.History().FilterEvents(blocks, before, 1)
 			})
 			if !kept || upTo <= before { // the events are forgotten, or the replica was replaced
 				return after

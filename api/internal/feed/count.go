@@ -115,7 +115,7 @@ func (cs *counts) open(r *Request) (Feed, uint64, error) {
 
 // mayHaveChanged tells whether a lease may have entered or left a filter after a revision.
 func mayHaveChanged(replica *registry.Replica, f *watch.Filter, after uint64) bool {
-	events, upTo, kept := replica.History().FilterEvents(f.Sieve(), after, maxCheckedEvents)
+	events, upTo, kept := replica.History().FilterEvents(f.BlockFilter(), after, maxCheckedEvents)
 	return !kept || upTo < replica.Revision() || slices.ContainsFunc(events, func(e history.Event) bool {
 		matches, _ := f.Match(&e)
 		if !matches || e.Before == nil || e.EndRecord != nil {

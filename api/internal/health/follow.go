@@ -13,12 +13,12 @@ import (
 const (
 	// eventsPerView is how many events are read under one lock.
 	eventsPerView = 8192
-	// recordsPerSecond spaces the censuses that only serve to forget, so that they take the same
+	// recordsPerSecond spaces the snapshots that only serve to forget, so that they take the same
 	// small share of a core at any size.
 	recordsPerSecond = 1000
 )
 
-// follow applies the events that are new. It returns false if a new census is needed; the replay is
+// follow applies the events that are new. It returns false if a new history snapshot is needed; the replay is
 // useless then, but its summaries stay valid.
 func (r *replay) follow(view ledger.View) bool {
 	if r.batch == nil {
@@ -36,7 +36,7 @@ func (r *replay) follow(view ledger.View) bool {
 			oldest, _ = replica.History().AppendKeptEvents(make([]history.KeptEvent, 0, 1), replica.History().OldestEvent()-1)
 		})
 		r.wall = max(r.wall, wall) // no point may lie after it
-		if !kept || !r.mark.Continues(r.census.mark) || r.mustForget(clusterMS) || !r.applyEvents(events) {
+		if !kept || !r.mark.Continues(r.snapshot.mark) || r.mustForget(clusterMS) || !r.applyEvents(events) {
 			return false
 		}
 		if clear(events); len(events) < eventsPerView {
@@ -48,9 +48,9 @@ func (r *replay) follow(view ledger.View) bool {
 }
 
 // mustForget reports whether the replay has had records that the replica has dropped for too long, or
-// may have too many of them. Only a census removes them.
+// may have too many of them. Only a history snapshot removes them.
 func (r *replay) mustForget(clusterMS uint64) bool {
-	c := &r.census
+	c := &r.snapshot
 	return r.mark.DroppedSince(c.mark) && (int(clusterMS-c.clusterMS)/1000 >= c.records/recordsPerSecond || r.records > 2*c.records)
 }
 

@@ -87,8 +87,8 @@ func TestLargeReplicaForgetsAfterABoundedDelay(t *testing.T) {
 		s := Summarize(w.View, noIncidents, nil)
 		w.play("device room/b; leave b; device room/b; leave b; up new/c; fail c")
 		s = Summarize(w.View, noIncidents, s)
-		census := Summarize(w.View, noIncidents, nil)
-		if s.find("default", "old") == nil || census.find("default", "old") != nil || s.Window(0, 0) != census.Window(0, 0) {
+		snapshot := Summarize(w.View, noIncidents, nil)
+		if s.find("default", "old") == nil || snapshot.find("default", "old") != nil || s.Window(0, 0) != snapshot.Window(0, 0) {
 			t.Fatalf("%s: want the same window as a census, and a service that it lacks", name)
 		}
 		for range 3 {

@@ -70,7 +70,7 @@ func TestNextSummaryCostsNoMoreWithMoreRecords(t *testing.T) {
 	}
 }
 
-// BenchmarkFirstScreen measures a summary that needs a census, and one that continues from the last.
+// BenchmarkFirstScreen measures a summary that needs a history snapshot, and one that continues from the last.
 func BenchmarkFirstScreen(b *testing.B) {
 	sizes := []int{10_000, 100_000}
 	if testing.Short() {

@@ -233,8 +233,8 @@ func TestOnlyDroppedRecordsNeedANewCensus(t *testing.T) {
 	w.play("up a b; 1m; fail b")
 	last := w.summarize(nil)
 	for _, step := range []struct {
-		script          string
-		summary, census bool
+		script            string
+		summary, snapshot bool
 	}{
 		{"1m; beat a", false, false},
 		{"1h", true, true},
@@ -245,7 +245,7 @@ func TestOnlyDroppedRecordsNeedANewCensus(t *testing.T) {
 	} {
 		w.play(step.script)
 		s := w.summarize(last)
-		if (s != last) != step.summary || (s.replay != last.replay) != step.census {
+		if (s != last) != step.summary || (s.replay != last.replay) != step.snapshot {
 			t.Errorf("after %q: a new summary is %v, a new census %v", step.script, s != last, s.replay != last.replay)
 		}
 		last = s

@@ -16,16 +16,16 @@ import (
 // clockSlackMS is by how much a wall clock must have stepped back for earlier times to be corrected.
 const clockSlackMS = 2000
 
-// replay has the services as a census and the events after it show them, without the incidents. Its
+// replay has the services as a history snapshot and the events after it show them, without the incidents. Its
 // summaries share the services, so it changes only drafts, which are copies.
 type replay struct {
 	ofThings  bool // see SummarizeThings
-	census    origin
+	snapshot  origin
 	mark      history.Mark
 	revision  uint64 // of the last event
 	records   int    // how many were read
 	wall      int64  // of the last entry
-	offset    int64  // the greatest distance from cluster time to wall time since the census
+	offset    int64  // the greatest distance from cluster time to wall time since the history snapshot
 	keptSince int64  // the time after which all events are kept; 0 if none was dropped
 
 	mu      sync.Mutex // guards the maps of the rosters against requests
@@ -36,7 +36,7 @@ type replay struct {
 	sifted  history.Change      // see sift
 }
 
-// origin describes the census from which a replay began.
+// origin describes the history snapshot from which a replay began.
 type origin struct {
 	mark                history.Mark
 	revision, clusterMS uint64
@@ -68,7 +68,7 @@ func newReplay(c *history.Snapshot, ofThings bool) *replay {
 	if len(c.Events) > 0 {
 		r.revision = c.Events[len(c.Events)-1].Revision
 	}
-	r.census = origin{c.Mark, r.revision, c.ClusterMS, r.records, clock}
+	r.snapshot = origin{c.Mark, r.revision, c.ClusterMS, r.records, clock}
 	r.setKeptSince(c.Events)
 	// A lease that has changed presumably began alive, and had its later state at keptSince.
 	changed := make(map[uint64]bool) // by epoch
@@ -102,8 +102,8 @@ func newReplay(c *history.Snapshot, ofThings bool) *replay {
 func (r *replay) setKeptSince(events []history.KeptEvent) {
 	if r.keptSince = min(r.mark.BaseAt(), r.wall); len(events) > 0 {
 		clusterMS, wall := events[0].Time()
-		if events[0].Revision <= r.census.revision {
-			wall = r.census.clock.correct(events[0].Revision, int64(clusterMS), wall)
+		if events[0].Revision <= r.snapshot.revision {
+			wall = r.snapshot.clock.correct(events[0].Revision, int64(clusterMS), wall)
 		}
 		r.keptSince = min(r.keptSince, wall)
 	}

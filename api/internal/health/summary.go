@@ -81,7 +81,7 @@ func summarize(view ledger.View, incidents func() *ledger.Snapshot, last *Summar
 		r, read = last.replay, last.replay.records
 	}
 	if r == nil || !r.follow(view) {
-		r, read = newReplay(evaluator.TakeCensus(view), ofThings), 0
+		r, read = newReplay(evaluator.TakeSnapshot(view), ofThings), 0
 	}
 	s := &Summary{records: r.records - read, replay: r, mark: r.mark, keptSince: r.keptSince, incidents: incidents(), wall: r.wall}
 	if last != nil && last.replay == r && last.mark == s.mark && last.incidents == s.incidents {

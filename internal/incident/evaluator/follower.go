@@ -78,13 +78,13 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 	for _, in := range slices.Concat(stored.Ended, stored.Records) {
 		f.engine.Restore(in)
 	}
-	census := TakeCensus(f.view)
-	f.agents, f.startups = newAgents(census), startups{}
+	snapshot := TakeSnapshot(f.view)
+	f.agents, f.startups = newAgents(snapshot), startups{}
 	f.checkWarnings = newCheckWarnings(stored.Records)
-	offset := census.Wall - int64(census.ClusterMS)
+	offset := snapshot.Wall - int64(snapshot.ClusterMS)
 	f.engine.Advance(0, wire.Time(offset), 0)
-	f.declare(stored, wire.Time(census.Wall), func(string, string) incident.State { return incident.Absent })
-	f.mark, f.revision = census.Mark, from.Revision
+	f.declare(stored, wire.Time(snapshot.Wall), func(string, string) incident.State { return incident.Absent })
+	f.mark, f.revision = snapshot.Mark, from.Revision
 	f.stopsAfter = from.StopsAfter
 	f.started, f.silences = false, calendar.Calendar{}
 	start := func() {
@@ -96,7 +96,7 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 		f.stateCheckWarnings(from.Now)
 		started()
 	}
-	for p := range PastOf(census) {
+	for p := range PastOf(snapshot) {
 		if !f.started && p.Revision > from.Revision {
 			start()
 		}
@@ -107,7 +107,7 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 	if !f.started {
 		start()
 	}
-	if f.revision = max(f.revision, census.Base); from.Revision < census.Base {
+	if f.revision = max(f.revision, snapshot.Base); from.Revision < snapshot.Base {
 		f.engine.Recheck(from.Now)
 	}
 	return nil

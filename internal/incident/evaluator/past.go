@@ -13,12 +13,12 @@ import (
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
-// maxRestarts is how often a census may start over before it is taken in one view. That takes an
+// maxRestarts is how often a history snapshot may start over before it is taken in one view. That takes an
 // event log so short that it turns over between two steps.
 const maxRestarts = 3
 
-// TakeCensus reads a replica in short steps.
-func TakeCensus(view ledger.View) *history.Snapshot {
+// TakeSnapshot reads a replica in short steps.
+func TakeSnapshot(view ledger.View) *history.Snapshot {
 	var mark history.Mark
 	view(func(r *registry.Replica, _ time.Duration) { mark = r.History().Mark() })
 	c := history.NewSnapshot(mark)
@@ -52,7 +52,7 @@ func (p *Past) readEvent(e history.KeptEvent) *Past {
 	return p
 }
 
-// PastOf yields all changes that a census knows of, by revision. It infers those before the oldest
+// PastOf yields all changes that a history snapshot knows of, by revision. It infers those before the oldest
 // event from leases and end records: an epoch is the revision of its grant. Each change is valid until the next.
 func PastOf(c *history.Snapshot) iter.Seq[*Past] {
 	return func(yield func(*Past) bool) {

@@ -9,40 +9,40 @@ import (
 	"github.com/rollcall/rollcall/registry/expiry"
 )
 
-// Bounds of the expiry loop. The rules of expiry are in package registry.
+// Bounds of the expiry loop. The rules of expiry are in package expiry.
 const (
-	MaxSuspects = 2_000 // leases that are looked at in one tick
-	maxBurials  = 200   // expiries in one log entry: about 6 kB, and 3 ms to apply
+	MaxOverdue     = 2_000 // leases that are looked at in one tick
+	maxExpirations = 200   // expiries in one log entry: about 6 kB, and 3 ms to apply
 )
 
 // tick does the work of one tick. It reports whether the loop rests next, which it does only with mayRest.
 func (l *Loop) tick(ctx context.Context, lead *tenure, mayRest bool) (rests bool) {
-	judging := lead != nil && lead.served
+	serving := lead != nil && lead.served
 	var (
 		proof  evidence
-		queued int // from MaxSuspects on, the log has enough to do until the next tick, so only locks are decided
+		queued int // from MaxOverdue on, the log has enough to do until the next tick, so only locks are decided
 	)
-	if judging {
-		proof, queued = l.gatherEvidence(), l.cfg.Collector.QueuedBurials()
+	if serving {
+		proof, queued = l.gatherEvidence(), l.cfg.Collector.QueuedExpirations()
 	}
 	var (
-		stall                time.Duration
-		suspects, contenders []expiry.Overdue
-		due, urgent          decisions
-		checkIn              = CheckEvery
-		missing              error
+		stall               time.Duration
+		overdue, contenders []expiry.Overdue
+		due, urgent         decisions
+		checkIn             = CheckEvery
+		missing             error
 	)
 	l.cfg.Store.WithWriteLock(func(r *registry.Replica, mono time.Duration) {
 		stall = r.Expiry().Tick(mono)
-		if judging {
+		if serving {
 			missing = proof.countTime(r, mono)
-			contenders = r.Expiry().ListOverdueContenders(mono, min(maxBurials, 3*MaxSuspects-queued))
-			if queued < MaxSuspects {
-				suspects = r.Expiry().ListOverdue(mono, MaxSuspects)
+			contenders = r.Expiry().ListOverdueContenders(mono, min(maxExpirations, 3*MaxOverdue-queued))
+			if queued < MaxOverdue {
+				overdue = r.Expiry().ListOverdue(mono, MaxOverdue)
 			}
 			due.held, checkIn = r.Leases().CountHeld(), checkInterval(r, mono, time.Since(lead.began))
 		}
-		busy := len(suspects)+len(contenders)+queued > 0 || proof.log.Oldest >= expiry.TickEvery
+		busy := len(overdue)+len(contenders)+queued > 0 || proof.log.Oldest >= expiry.TickEvery
 		rests = mayRest && !busy && r.Expiry().Rest(mono, r.NeedsEntry)
 	})
 	if stall > 0 {
@@ -52,16 +52,16 @@ func (l *Loop) tick(ctx context.Context, lead *tenure, mayRest bool) (rests bool
 		l.cfg.Logger.Warn("this process was not running for a while; that time does not count against any lease", "stall", stall)
 	}
 	l.ticked = true
-	if !judging {
+	if !serving {
 		return rests
 	}
 	lead.suspension.observe(l.cfg.Logger, l.metrics.suspended, missing)
 	l.reportSuspension(missing)
-	l.decideSuspects(contenders, &urgent)
+	l.decideOverdue(contenders, &urgent)
 	for _, c := range urgent.commands {
-		l.cfg.Collector.BuryUrgently(c)
+		l.cfg.Collector.QueueUrgentExpiry(c)
 	}
-	l.decideSuspects(suspects, &due)
+	l.decideOverdue(overdue, &due)
 	l.proposeDecisions(lead, &due)
 	if !proof.log.Commits { // only a commit restores the evidence, and no client may ask for one
 		checkIn = min(checkIn, checkOverdue)
@@ -70,20 +70,20 @@ func (l *Loop) tick(ctx context.Context, lead *tenure, mayRest bool) (rests bool
 	return rests
 }
 
-// decideSuspects decides which suspects expire and which are held. It looks for
+// decideOverdue decides which overdue leases expire and which are held. It looks for
 // their renewals in the collector without the replica's lock: a million may wait there.
-func (l *Loop) decideSuspects(suspects []expiry.Overdue, due *decisions) {
-	if len(suspects) == 0 {
+func (l *Loop) decideOverdue(overdue []expiry.Overdue, due *decisions) {
+	if len(overdue) == 0 {
 		return
 	}
-	l.cfg.Collector.MarkHeard(suspects)
+	l.cfg.Collector.MarkHeard(overdue)
 	var (
 		expire []*registry.Expire
 		hold   []*registry.Hold
 	)
 	l.cfg.Store.WithWriteLock(func(r *registry.Replica, mono time.Duration) {
 		var all *registry.Expire
-		all, hold = r.Decide(mono, MaxSuspects, suspects)
+		all, hold = r.Decide(mono, MaxOverdue, overdue)
 		expire = r.SplitByStall(all)
 	})
 	for _, x := range expire {
@@ -103,18 +103,18 @@ type decisions struct {
 	holding  bool   // the commands hold more leases
 }
 
-// splitDecisions splits expiries and holds into commands of at most maxBurials leases:
+// splitDecisions splits expiries and holds into commands of at most maxExpirations leases:
 // a larger entry would delay readers and the next tick while it is applied.
-func splitDecisions(bury []*registry.Expire, hold []*registry.Hold) (commands []registry.Command) {
-	for _, whole := range bury {
-		for part := range slices.Chunk(whole.Expirations, maxBurials) {
+func splitDecisions(expire []*registry.Expire, hold []*registry.Hold) (commands []registry.Command) {
+	for _, whole := range expire {
+		for part := range slices.Chunk(whole.Expirations, maxExpirations) {
 			e := *whole
 			e.Expirations = part
 			commands = append(commands, &e)
 		}
 	}
 	for _, whole := range hold {
-		for part := range slices.Chunk(whole.Expirations, maxBurials) {
+		for part := range slices.Chunk(whole.Expirations, maxExpirations) {
 			h := *whole
 			h.Expirations = part
 			commands = append(commands, &h)
@@ -127,7 +127,7 @@ func splitDecisions(bury []*registry.Expire, hold []*registry.Hold) (commands []
 // be held and when none is held any more.
 func (l *Loop) proposeDecisions(lead *tenure, d *decisions) {
 	for _, c := range d.commands {
-		l.cfg.Collector.Bury(c)
+		l.cfg.Collector.QueueExpiry(c)
 	}
 	switch holding := d.holding || d.held > 0; {
 	case holding && !lead.holding:

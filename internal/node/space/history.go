@@ -27,7 +27,7 @@ var typical = history.List{Footprint: core.Footprint{Disk: 256, Memory: 512}, Co
 
 // historyLimits are the fields of registry.Retention that a budget lowers.
 type historyLimits struct {
-	eventBytes, ends, endBytes, sightings, mailboxes uint64
+	eventBytes, ends, endBytes, lastSeen, mailboxes uint64
 }
 
 // fitHistory returns the highest limits under which the history fits all budgets.
@@ -46,7 +46,7 @@ func fitHistory(budgets []voterBudget, s *state) historyLimits {
 		fit.eventBytes = min(fit.eventBytes, share.weight(s.Events))
 		fit.ends = min(fit.ends, share.count(ends))
 		fit.endBytes = min(fit.endBytes, share.weight(ends))
-		fit.sightings = min(fit.sightings, share.count(s.LastSeen))
+		fit.lastSeen = min(fit.lastSeen, share.count(s.LastSeen))
 		fit.mailboxes = min(fit.mailboxes, share.count(s.Mailboxes))
 	}
 	return fit
@@ -99,7 +99,7 @@ func (h historyLimits) retention(configured, present registry.Retention, rules u
 		return want
 	}
 	want.History.EndBytes = adjust(0, ampleBytes, present.History.EndBytes, h.endBytes)
-	want.LastSeen = adjust(0, presence.MaxLastSeen, present.LastSeen, h.sightings)
+	want.LastSeen = adjust(0, presence.MaxLastSeen, present.LastSeen, h.lastSeen)
 	return want
 }
 

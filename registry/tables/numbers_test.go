@@ -1,4 +1,4 @@
-package tableid
+package tables
 
 import (
 	"go/ast"
@@ -45,11 +45,11 @@ func TestNumbersDiffer(t *testing.T) {
 func declared(t *testing.T) map[string]string {
 	t.Helper()
 	files := token.NewFileSet()
-	file, err := parser.ParseFile(files, "tableid.go", nil, 0)
+	file, err := parser.ParseFile(files, "numbers.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	pkg, err := new(types.Config).Check("tableid", files, []*ast.File{file}, nil)
+	pkg, err := new(types.Config).Check("tables", files, []*ast.File{file}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,20 +9,20 @@ import (
 	"github.com/rollcall/rollcall/registry/expiry"
 )
 
-// burials holds the judge's decisions (Expire and Hold) that were not sent yet. They
+// expirations holds the expiry loop's decisions (Expire and Hold) that were not sent yet. They
 // must come after the renewals that arrived before them.
-type burials struct{ urgent, usual burialQueue }
+type expirations struct{ urgent, usual expirationQueue }
 
-func (b *burials) isEmpty() bool { return len(b.urgent.commands)+len(b.usual.commands) == 0 }
-func (b *burials) count() int    { return b.urgent.count + b.usual.count }
+func (b *expirations) isEmpty() bool { return len(b.urgent.commands)+len(b.usual.commands) == 0 }
+func (b *expirations) count() int    { return b.urgent.count + b.usual.count }
 
 // takeUpTo applies the limit to each queue, so that neither can starve the other.
-func (b *burials) takeUpTo(limit int, fronts ...*unit) []registry.Command {
+func (b *expirations) takeUpTo(limit int, fronts ...*unit) []registry.Command {
 	return append(b.urgent.takeUpTo(limit, fronts...), b.usual.takeUpTo(limit, fronts...)...)
 }
 
-// burialQueue holds decisions in the order in which they were made.
-type burialQueue struct {
+// expirationQueue holds decisions in the order in which they were made.
+type expirationQueue struct {
 	commands      []registry.Command
 	count         int    // number of leases in commands
 	precedingUnit uint64 // id of the last unit that arrived before the newest decision
@@ -30,8 +30,8 @@ type burialQueue struct {
 
 // takeUpTo removes and returns commands for at most limit leases, or one command if
 // that has more. It returns none while the front of a queue has a unit that arrived
-// before the burials.
-func (b *burialQueue) takeUpTo(limit int, fronts ...*unit) []registry.Command {
+// before the expirations.
+func (b *expirationQueue) takeUpTo(limit int, fronts ...*unit) []registry.Command {
 	for _, u := range fronts {
 		if u != nil && u.id <= b.precedingUnit {
 			return nil
@@ -50,24 +50,24 @@ func (b *burialQueue) takeUpTo(limit int, fronts ...*unit) []registry.Command {
 	return commands
 }
 
-// Bury proposes a decision of the judge, an Expire or a Hold, after all requests that
-// are waiting now. It does not report the outcome, because the judge finds leases again
-// that were not buried or held. Bury returns false and does nothing if this node does
-// not lead, or if more than Config.MaxBurials would wait.
-func (c *Collector) Bury(decision registry.Command) bool {
-	return c.queueBurial(&c.burials.usual, decision)
+// QueueExpiry proposes a decision of the expiry loop, an Expire or a Hold, after all requests that
+// are waiting now. It does not report the outcome, because the expiry loop finds leases again
+// that were not expired or held. QueueExpiry returns false and does nothing if this node does
+// not lead, or if more than Config.MaxExpirations would wait.
+func (c *Collector) QueueExpiry(decision registry.Command) bool {
+	return c.queueExpiration(&c.expirations.usual, decision)
 }
 
-// BuryUrgently is Bury for a decision that does not wait for those of Bury.
-func (c *Collector) BuryUrgently(decision registry.Command) bool {
-	return c.queueBurial(&c.burials.urgent, decision)
+// QueueUrgentExpiry is QueueExpiry for a decision that does not wait for those of QueueExpiry.
+func (c *Collector) QueueUrgentExpiry(decision registry.Command) bool {
+	return c.queueExpiration(&c.expirations.urgent, decision)
 }
 
-func (c *Collector) queueBurial(q *burialQueue, decision registry.Command) bool {
+func (c *Collector) queueExpiration(q *expirationQueue, decision registry.Command) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	count := countLeases(decision)
-	if c.closed || !c.attached.leading || c.burials.count()+count > c.cfg.MaxBurials {
+	if c.closed || !c.attached.leading || c.expirations.count()+count > c.cfg.MaxExpirations {
 		return false
 	}
 	q.commands = append(q.commands, decision)
@@ -77,11 +77,11 @@ func (c *Collector) queueBurial(q *burialQueue, decision registry.Command) bool 
 	return true
 }
 
-// QueuedBurials returns the number of leases in the decisions that were not sent yet.
-func (c *Collector) QueuedBurials() int {
+// QueuedExpirations returns the number of leases in the decisions that were not sent yet.
+func (c *Collector) QueuedExpirations() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.burials.count()
+	return c.expirations.count()
 }
 
 // countLeases returns the number of leases in a decision.
@@ -92,7 +92,7 @@ func countLeases(decision registry.Command) int { return len(registry.Expiration
 // repeats would crowd out new decisions.
 func (c *Collector) WithoutPending(leases []expiry.Expiration) []expiry.Expiration {
 	c.mu.Lock()
-	decisions := slices.Concat(c.burials.urgent.commands, c.burials.usual.commands)
+	decisions := slices.Concat(c.expirations.urgent.commands, c.expirations.usual.commands)
 	for _, f := range c.flights {
 		if f.target == c.attached {
 			decisions = append(decisions, f.decisions...)
@@ -111,14 +111,14 @@ func (c *Collector) WithoutPending(leases []expiry.Expiration) []expiry.Expirati
 	return slices.DeleteFunc(leases, func(b expiry.Expiration) bool { return !fresh[b.Epoch] })
 }
 
-// MarkHeard sets Heard in each suspect for which the collector has a renewal with a
+// MarkHeard sets Heard in each overdue lease for which the collector has a renewal with a
 // higher seq, waiting or in flight. It reads every beat, but holds the lock only while
 // it collects the slices of beats, whose elements never change.
-func (c *Collector) MarkHeard(suspects []expiry.Overdue) {
-	if len(suspects) == 0 {
+func (c *Collector) MarkHeard(overdue []expiry.Overdue) {
+	if len(overdue) == 0 {
 		return
 	}
-	asked := newSuspectIndex(suspects)
+	asked := newOverdueIndex(overdue)
 	beats, commands := c.renewalsHere()
 	for _, b := range beats {
 		asked.markBeats(b)
@@ -129,30 +129,30 @@ func (c *Collector) MarkHeard(suspects []expiry.Overdue) {
 			case *registry.Renew:
 				asked.markBeats(cmd.Beats)
 			case *registry.RenewNamed:
-				asked.markSuspect(cmd.Epoch, cmd.Seq)
+				asked.markHeard(cmd.Epoch, cmd.Seq)
 			}
 		}
 	}
 }
 
-// suspectIndex finds suspects by epoch. Nearly all beats belong to other leases, and a
+// overdueIndex finds overdue leases by epoch. Nearly all beats belong to other leases, and a
 // Bloom filter excludes most of them without a lookup in the map. At most one in 32
 // bits of the filter is set.
-type suspectIndex struct {
-	suspects []expiry.Overdue
-	byEpoch  map[uint64]int // index into suspects
-	filter   []uint64
-	shift    int // shift reduces a 64-bit hash to an index of a bit in the filter
+type overdueIndex struct {
+	overdue []expiry.Overdue
+	byEpoch map[uint64]int // index into overdue
+	filter  []uint64
+	shift   int // shift reduces a 64-bit hash to an index of a bit in the filter
 }
 
-func newSuspectIndex(suspects []expiry.Overdue) *suspectIndex {
-	words := bits.Len(uint(len(suspects) / 2)) // 32 bits for each suspect, in words of 64
-	a := &suspectIndex{
-		suspects: suspects, byEpoch: make(map[uint64]int, len(suspects)),
+func newOverdueIndex(overdue []expiry.Overdue) *overdueIndex {
+	words := bits.Len(uint(len(overdue) / 2)) // 32 bits for each overdue lease, in words of 64
+	a := &overdueIndex{
+		overdue: overdue, byEpoch: make(map[uint64]int, len(overdue)),
 		filter: make([]uint64, 1<<words), shift: 64 - 6 - words,
 	}
-	for i := range suspects {
-		epoch := suspects[i].Epoch
+	for i := range overdue {
+		epoch := overdue[i].Epoch
 		a.byEpoch[epoch] = i
 		word, bit := a.filterBit(epoch)
 		a.filter[word] |= bit
@@ -161,23 +161,23 @@ func newSuspectIndex(suspects []expiry.Overdue) *suspectIndex {
 }
 
 // filterBit returns the filter's bit of an epoch, by Fibonacci hashing.
-func (a *suspectIndex) filterBit(epoch uint64) (word, bit uint64) {
+func (a *overdueIndex) filterBit(epoch uint64) (word, bit uint64) {
 	hash := epoch * 0x9e3779b97f4a7c15 >> a.shift
 	return hash / 64, 1 << (hash % 64)
 }
 
-func (a *suspectIndex) markBeats(beats registry.Beats) {
+func (a *overdueIndex) markBeats(beats registry.Beats) {
 	for i := range beats.Len() {
 		epoch, seq := beats.At(i)
 		if word, bit := a.filterBit(epoch); a.filter[word]&bit != 0 {
-			a.markSuspect(epoch, seq)
+			a.markHeard(epoch, seq)
 		}
 	}
 }
 
-func (a *suspectIndex) markSuspect(epoch, seq uint64) {
-	if i, ok := a.byEpoch[epoch]; ok && seq > a.suspects[i].Seq {
-		a.suspects[i].Heard = true
+func (a *overdueIndex) markHeard(epoch, seq uint64) {
+	if i, ok := a.byEpoch[epoch]; ok && seq > a.overdue[i].Seq {
+		a.overdue[i].Heard = true
 	}
 }
 
