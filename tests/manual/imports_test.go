@@ -19,18 +19,20 @@ var leaves = layer{imports: []string{"internal/lib/*", "internal/protocol/*", "i
 
 // layers says what the source of each package may import, which must be in an earlier line. A name
 // that ends in /* stands for the packages under that folder. Tests may import from all earlier lines.
+// The name registry includes its topics.
 const layers = `
 internal/tools/testenv internal/tools/flakes internal/tools/planted internal/tools/progress:
 docs api/dashboard:
 api/wire:
 internal/advice: api/wire
-registry/wheel internal/tableid:
-registry/internal/digest registry/internal/ordered registry/internal/record registry/internal/slotset:
-registry/internal/core: registry/internal/record
-registry/internal/mail registry/internal/policy registry/internal/incidents registry/internal/bans: registry/internal/*
-registry/internal/hold registry/internal/leases: registry/internal/*
-registry/internal/locks registry/internal/owners: registry/internal/*
-registry: internal/tableid registry/wheel registry/internal/*
+registry/expiry/internal/wheel registry/record:
+registry/internal/digest registry/internal/ordered registry/internal/slotset:
+registry/core: registry/record
+registry/lease registry/policy registry/tables: registry/core registry/record registry/internal/*
+registry/history registry/lock registry/mail registry/presence: registry/lease registry/core registry/record registry/internal/*
+registry/expiry: registry/lease registry/core registry/internal/* registry/expiry/internal/wheel
+registry/query: registry/core registry/lease registry/history registry/expiry registry/presence
+registry: registry registry/internal/*
 registry/watch: registry
 registry/sim internal/tools/replicatest: registry
 internal/boltpages:
@@ -61,7 +63,7 @@ internal/catalog/ownhost:
 internal/incident: api/wire registry internal/catalog internal/advice
 internal/webhook internal/incident/notify/notifytest:
 internal/incident/notify: api/wire internal/catalog internal/incident internal/webhook
-internal/incident/ledger: api/wire registry internal/incident internal/tableid
+internal/incident/ledger: api/wire registry internal/incident
 internal/incident/receivers: api/wire registry internal/catalog internal/incident internal/incident/* internal/webhook
 internal/job: api/wire registry internal/incident internal/incident/ledger
 internal/incident/calendar: internal/job api/wire internal/incident
@@ -149,6 +151,11 @@ internal/tools/manual: internal/cli
 cmd/rollcall: internal/cli
 `
 
+// topics are the packages that come with the name registry in layers.
+var topics = strings.Fields(`
+	registry/record registry/core registry/lease registry/policy registry/tables registry/history
+	registry/lock registry/mail registry/presence registry/expiry registry/query`)
+
 // layer is a line of layers.
 type layer struct {
 	line    int
@@ -157,6 +164,9 @@ type layer struct {
 
 func (l layer) allows(path string) bool {
 	return slices.ContainsFunc(l.imports, func(name string) bool {
+		if name == "registry" && slices.Contains(topics, path) {
+			return true
+		}
 		folder, all := strings.CutSuffix(name, "*")
 		return name == path || all && strings.HasPrefix(path, folder)
 	})
