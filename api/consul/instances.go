@@ -185,7 +185,7 @@ func sameRegistration(a, b *instance) bool {
 // drainPrefix and the ID of a service make the ID of the check that shows an operator's drain.
 const drainPrefix = "draining:"
 
-// IsDrained tells whether an operator or the holder of a native lease has drained the instance.
+// isDrained tells whether an operator or the holder of a native lease has drained the instance.
 func (in *instance) isDrained() bool {
 	return slices.ContainsFunc(in.checks, func(c catalog.Check) bool {
 		return c.Status == catalog.Critical && (in.native || strings.HasPrefix(c.ID, drainPrefix))

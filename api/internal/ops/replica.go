@@ -140,7 +140,7 @@ func (s *Service) HolderOf(epoch uint64) (id core.Identity, lives bool) {
 	return id, lives
 }
 
-// EndRecordOf returns the certificate of an epoch that has ended, or nil if it is no
+// EndRecordOf returns the end record of an epoch that has ended, or nil if it is no
 // longer kept.
 func (s *Service) EndRecordOf(epoch uint64) (certificate *lease.EndRecord) {
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {

@@ -42,7 +42,7 @@ func EncodeEvent(e *history.Event) []byte {
 	return bytes.Clone(*buffer)
 }
 
-// AppendEndRecord appends c with the tags and meta of spec.
+// appendCertificate appends c with the tags and meta of spec.
 func appendCertificate(b []byte, c *wire.Certificate, spec *lease.Spec) []byte {
 	b = appendIdentity(append(b, '{'), c.NS, c.ID, c.Service, c.Epoch)
 	b = appendText(b, `,"cause":`, c.Cause)

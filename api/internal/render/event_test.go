@@ -12,7 +12,7 @@ import (
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
-// Every field is drawn, so this fails if wire.Certificate gets one that AppendEndRecord lacks.
+// Every field is drawn, so this fails if wire.Certificate gets one that appendCertificate lacks.
 func TestAppendedCertificatesAreJSON(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := rapid.Make[wire.Certificate]().Draw(t, "certificate")
