@@ -1,4 +1,4 @@
 package core
 
-// Identity names an id of a namespace.
+// Identity is an id together with its namespace.
 type Identity struct{ NS, ID string }

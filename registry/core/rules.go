@@ -2,12 +2,11 @@ package core
 
 // LatestRules is the newest rules level that this program knows.
 //
-// The rules level is part of the replicated state. It says by which rules every
-// replica applies an entry, so that nodes of two versions come to the same state:
-// new rules, commands and records are used only from the SetRules entry that
-// raises the level, and the leader proposes that entry when every server in
-// Raft's configuration knows the level. A change of what an entry does needs a
-// new level.
+// The rules level is part of the replicated state. It selects the rules by which every replica
+// applies an entry, so that nodes of two versions reach the same state. New rules, commands and
+// records take effect with the SetRules entry that raises the level. The leader proposes that entry
+// when every server in Raft's configuration knows the level. Any change to the effect of an entry
+// needs a new level.
 const LatestRules = 7
 
 // MinServingRules is the lowest rules level at which a node serves clients, so code outside the
@@ -20,8 +19,8 @@ const MinServingRules = 6
 // has the rules of the first release. CHANGELOG.md names the level of each release.
 const (
 	FirstRevisionRules = 1 // a new cluster's revisions begin at SetRules.FirstRevision
-	ClockStepRules     = 1 // the wall time of entries may go back, see nextWall
-	RenewedAtRules     = 1 // Certificate.RenewedAt
+	ClockStepRules     = 1 // the wall time of entries may go back
+	RenewedAtRules     = 1 // EndRecord.RenewedAt
 	SpareNackedRules   = 1 // an Ack up to an offset spares nacked messages
 	MailWeightRules    = 1 // mailboxes count against Limits.TotalBytes, and tombstones do not
 	MailGapRules       = 1 // a mailbox that is forgotten leaves its gap behind
@@ -33,7 +32,7 @@ const (
 	NamespaceRules  = 3 // LimitNamespaces
 	LockRules       = 3 // Contend
 	TicketRules     = 3 // AddTicketKey and RevokeTicketKey
-	PresenceRules   = 3 // Spec.Owner, Parent, OnClose, Pinged and Check, the commands that use them, and Certificate.Spec
+	PresenceRules   = 3 // Spec.Owner, Parent, OnClose, Pinged and Check, the commands that use them, and EndRecord.Spec
 	FailureRules    = 3 // Leave.Failed
 	PingRules       = 3 // Ping
 	OriginRules     = 3 // the state remembers where its revisions last jumped, see IndexOrigin
@@ -51,27 +50,27 @@ const (
 	OrphanRules        = 4 // the end record of a parent is kept until its last child has ended
 	EndShareRules      = 4 // a full list of end records drops routine records first, instead of its oldest
 
-	DrainRules     = 5 // Grant.Continues, kept drains, and a Patch that reports a check; see drain.go
+	DrainRules     = 5 // Grant.Continues, kept drains, and a Patch that reports a check
 	MetaOrderRules = 5 // a membership records when each key of its meta was written; Written
 	StrictRules    = 5 // Strict and After of Send and Deliver
-	MissRules      = 5 // a mailbox records lost messages to services, see Miss
+	MissRules      = 5 // a mailbox records lost messages to services, see mail.Miss
 	FleetRules     = 5 // DeleteMail.Message, and a declared id keeps its newest end record
 
 	ForgetRules       = 6 // ForgetOwner
 	ProfileRules      = 6 // ProfileStamp, by which the newest profile reaches a person's older leases
-	DeviceRules       = 6 // a sighting says whether its owner is a device
+	DeviceRules       = 6 // the last-seen record of an owner says whether it is a device
 	RestoredPingRules = 6 // the restore of an old backup gives pinged leases a full TTL
 	PingedDrainRules  = 6 // a kept drain holds a pinged lease that has an address
 	PreviousRules     = 6 // Result.Previous, which an earlier follower could not decode
 
 	DeviceTokenRules = 7 // Token.SendTo, and the role of devices, which an earlier release does not know
-	RoomRules        = 7 // a room and a service of the same name share neither messages nor meta; see rooms.go
+	RoomRules        = 7 // a room and a service of the same name share neither messages nor meta
 
 	ReliableMailRules = 7 // the mail of programs and devices is retried, ordered and kept; Discard, Nack.GiveUp and Nack.Unordered
 
 	AlertRules = 7 // incidents about stopped services and checks that warn, which an earlier leader would not keep or end
 
-	KeptHostRules = 7 // a Patch that replaces the meta keeps the host, see keepHost
+	KeptHostRules = 7 // a Patch that replaces the meta keeps the host
 
 	BudgetRules = 7 // Retention.EndBytes and Retention.Sightings
 

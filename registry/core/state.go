@@ -1,4 +1,4 @@
-// Package core has what all topics of the registry share: the position in the log, the clocks, the
+// Package core declares the state and the types that all topics share: the position in the log, the clocks, the
 // rules levels, the digest and the result codes.
 package core
 

@@ -5,10 +5,10 @@ import "github.com/rollcall/rollcall/registry/record"
 // Topic is a part of the replicated state with a package of its own, such as mail. Package registry
 // applies the topic's commands by its other methods, and does everything else through these.
 type Topic interface {
-	// DropRestedHolds does the work that follows the commands of an entry, such as expiry. The work must be
+	// EndEntry does the work that follows the commands of an entry, such as expiry. The work must be
 	// bounded. before is the cluster time before the entry.
 	EndEntry(before uint64)
-	// Overdue reports whether DropRestedHolds has work at a cluster time, so that an idle leader should
+	// Overdue reports whether EndEntry has work at a cluster time, so that an idle leader should
 	// propose an entry.
 	Overdue(now uint64) bool
 
@@ -21,7 +21,7 @@ type Topic interface {
 	// append that field.
 	AppendMeta(dst []byte) []byte
 
-	// LoadMeta reads what AppendMeta has appended.
+	// LoadMeta reads the fields that AppendMeta wrote.
 	LoadMeta(r *record.Reader)
 	// Load adds a record, or returns false if it is not the topic's. Records come in any order. r is
 	// past the version byte.
