@@ -32,6 +32,7 @@ func Bit(set bool, bit byte) byte {
 	return 0
 }
 
+// StringsSize returns about how many bytes AppendStrings appends.
 func StringsSize(list []string) (n int) {
 	for _, s := range list {
 		n += len(s) + 2

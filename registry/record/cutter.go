@@ -23,7 +23,7 @@ func (c *Cutter) Varint() int64 {
 	return int64(u>>1) ^ -int64(u&1)
 }
 
-// Text reads a string of AppendString. The result shares the memory of c.
+// Text reads a string that AppendString wrote. The result shares the memory of c.
 func (c *Cutter) Text() string {
 	n := c.Uvarint()
 	s := string((*c)[:n])

@@ -2,13 +2,22 @@ package record
 
 import "strings"
 
-// A named record is of KindMeta. Its key is a prefix such as "hold", a namespace and a name.
+// namedKey identifies a named record, which is of KindMeta. The stored key consists of a prefix such
+// as "hold", the namespace and the name.
+type namedKey struct{ ns, name string }
+
+func (k namedKey) encode(prefix string) []byte {
+	dst := append([]byte(nil), prefix...)
+	dst = AppendString(dst, k.ns)
+	return append(dst, k.name...)
+}
 
 // CutNamedKey returns the namespace and the name in a key, if it has that prefix.
 func CutNamedKey(key, prefix string) (ns, name string, ok bool) {
 	rest, found := strings.CutPrefix(key, prefix)
 	r := NewReader([]byte(rest))
-	ns, name = r.Text(), string(r.Rest())
+	ns = r.Text()
+	name = string(r.Rest())
 	return ns, name, found && !r.Failed()
 }
 
@@ -19,17 +28,17 @@ type Changes struct {
 	bytes  int
 }
 
-type namedKey struct{ ns, name string }
-
 // Note adds a record. stored says whether the store has it; only the first call for a record counts.
 func (c *Changes) Note(ns, name string, stored bool) {
-	if _, known := c.stored[namedKey{ns, name}]; known {
+	key := namedKey{ns, name}
+	if _, known := c.stored[key]; known {
 		return
 	}
+
 	if c.stored == nil {
 		c.stored = make(map[namedKey]bool)
 	}
-	c.stored[namedKey{ns, name}] = stored
+	c.stored[key] = stored
 	c.bytes += len(ns) + len(name) + Overhead
 }
 
@@ -39,8 +48,9 @@ func (c *Changes) Size() int { return c.bytes }
 // Flush writes the records and empties the list. encode returns nil for a record that no longer exists.
 func (c *Changes) Flush(w *Writer, prefix string, encode func(ns, name string) []byte) {
 	for key, stored := range c.stored {
-		if value := encode(key.ns, key.name); value != nil || stored {
-			w.Put(KindMeta, append(AppendString(append([]byte(nil), prefix...), key.ns), key.name...), value)
+		value := encode(key.ns, key.name)
+		if value != nil || stored {
+			w.Put(KindMeta, key.encode(prefix), value)
 		}
 	}
 	*c = Changes{}

@@ -2,8 +2,8 @@ package record
 
 import "encoding/binary"
 
-// Reader decodes what the append functions encode. After the first failure every method returns
-// zero values, and Err returns the error. It allocates no more than the length of its data allows.
+// Reader decodes the output of the append functions. After the first failure every method returns
+// zero values, and Err returns the error. The length of its data bounds its allocations.
 type Reader struct {
 	data []byte
 	bad  bool
@@ -13,7 +13,10 @@ type Reader struct {
 func NewReader(data []byte) Reader { return Reader{data: data} }
 
 // Fail marks the data as malformed.
-func (r *Reader) Fail() { r.bad, r.data = true, nil }
+func (r *Reader) Fail() {
+	r.bad = true
+	r.data = nil
+}
 
 // Failed reports whether the data were found malformed.
 func (r *Reader) Failed() bool { return r.bad }
@@ -129,16 +132,17 @@ func (r *Reader) Next(n int) []byte {
 	return b
 }
 
-// Text reads a string of AppendString.
+// Text reads a string that AppendString wrote.
 func (r *Reader) Text() string { return string(r.Bytes()) }
 
-// Texts reads a list of AppendStrings.
+// Texts reads a list that AppendStrings wrote.
 func (r *Reader) Texts() []string {
 	// Not ReadList: inlined into another package, that call would move the reader to the heap.
 	n := r.Count(1)
 	if n == 0 {
 		return nil
 	}
+
 	list := make([]string, n)
 	for i := range list {
 		list[i] = r.Text()
@@ -159,6 +163,7 @@ func ReadList[T any](r *Reader, size int, read func() T) []T {
 	if n == 0 {
 		return nil
 	}
+
 	list := make([]T, n)
 	for i := range list {
 		list[i] = read()

@@ -27,7 +27,7 @@ const Version = 1
 const Overhead = 64
 
 var (
-	// ErrMalformed means that bytes are no valid encoding, or one of an unknown version.
+	// ErrMalformed means that bytes are not a valid encoding, or have an unknown version.
 	ErrMalformed = errors.New("malformed encoding")
 	// ErrInconsistent means that records are well formed but contradict each other.
 	ErrInconsistent = errors.New("the stored state is inconsistent")

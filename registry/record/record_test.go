@@ -9,16 +9,22 @@ import (
 )
 
 func TestReaderReadsWhatWasAppended(t *testing.T) {
-	data := AppendStrings(AppendString(AppendUvarints([]byte{Bit(true, 4)}, 1<<40, 70_000), "ann"), []string{"a", ""})
+	data := []byte{Bit(true, 4)}
+	data = AppendUvarints(data, 1<<40, 70_000)
+	data = AppendString(data, "ann")
+	data = AppendStrings(data, []string{"a", ""})
 	read := func(r *Reader) []any { return []any{r.Flags(4), r.Uvarint(), r.Uvarint32(), r.Text(), r.Texts()} }
+
 	r := NewReader(data)
 	want := []any{byte(4), uint64(1 << 40), uint32(70_000), "ann", []string{"a", ""}}
 	if got := read(&r); r.Err() != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v (error: %v), want %v", got, r.Err(), want)
 	}
+
 	for n := range data {
 		r := NewReader(data[:n])
-		if read(&r); !r.Failed() {
+		read(&r)
+		if !r.Failed() {
 			t.Errorf("the first %d bytes were accepted", n)
 		}
 	}
@@ -34,8 +40,9 @@ func TestReaderRefusesMalformedData(t *testing.T) {
 		"bytes beyond the data": func(r *Reader) { r.Next(r.Len() + 1) },
 	} {
 		r := NewReader(AppendUvarints(nil, 1<<32))
-		if read(&r); !errors.Is(r.Err(), ErrMalformed) {
-			t.Errorf("%s: got %v", name, r.Err())
+		read(&r)
+		if !errors.Is(r.Err(), ErrMalformed) {
+			t.Errorf("%s: got %v, want %v", name, r.Err(), ErrMalformed)
 		}
 	}
 }
@@ -45,8 +52,10 @@ func TestKeptBytesAreNeverOverwritten(t *testing.T) {
 	var got, want [][]byte
 	for i := range 200 { // some exceed the rest of their block, and some a whole block
 		value := bytes.Repeat([]byte{byte(i)}, i*i*37%(blockMin+500))
-		got, want = append(got, w.Keep(append(w.Buffer(), value...))), append(want, value)
+		got = append(got, w.Keep(append(w.Buffer(), value...)))
+		want = append(want, value)
 	}
+
 	for _, value := range got {
 		_ = append(value, 0xff)
 	}

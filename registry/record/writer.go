@@ -16,7 +16,7 @@ type Writer struct {
 	free []byte // empty; its capacity is the rest of the current block
 }
 
-// NewWriter returns a writer that calls put, for about that many bytes.
+// NewWriter returns a writer that calls put. bytes estimates the size of the flush.
 func NewWriter(bytes int, put func(kind Kind, key, value []byte)) *Writer {
 	return &Writer{put: put, size: min(max(bytes, blockMin), blockMax)}
 }
