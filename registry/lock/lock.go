@@ -17,7 +17,8 @@ func Name(id string) string { return id[:max(0, strings.LastIndexByte(id, ':'))]
 // Contender is a live lease that holds a lock or waits for it.
 type Contender struct {
 	Epoch uint64
-	// HeldSince is the wall time at which it acquired the lock, or 0 if that was before a load. It is no part of the state.
+	// HeldSince is the wall time at which the contender acquired the lock, or 0 if that was before a
+	// load. It is not part of the replicated state.
 	HeldSince int64
 	lock      *Lock
 	limit     uint32
@@ -34,8 +35,8 @@ func (c *Contender) Waits() bool { return c.waits != nil }
 func (c *Contender) digest() uint64  { return digest.Mix(c.Epoch, uint64(c.limit)) }
 func (c *Contender) version() uint64 { return digest.Mix(c.Epoch, c.revision) }
 
-// BlockedSlot is the slot of a holder that was ended by somebody else. That holder may keep
-// working until its own deadline, so nobody gets the slot before.
+// BlockedSlot is the slot of a holder whose lease was ended by somebody else. That holder may keep
+// working until its own deadline, so the slot stays occupied until then.
 type BlockedSlot struct {
 	core.Identity // of the former holder
 	Epoch         uint64
@@ -47,9 +48,9 @@ type BlockedSlot struct {
 // Lock is the queue of one name. It exists while it has contenders or blocked slots. Only the Table
 // writes its fields.
 //
-// The holders are the longest run of the lowest epochs that exceeds no limit: together with
-// the blocked slots they are at most as many as the lowest limit among them all. So the queue
-// follows from the leases and blocked slots alone, and a holder never becomes a waiter again.
+// The holders are the longest run of the lowest epochs that exceeds no limit: the number of holders
+// and blocked slots is at most the lowest of their limits. So the leases and the blocked slots alone
+// determine the queue, and a holder never becomes a waiter again.
 type Lock struct {
 	core.Identity
 	Holders []*Contender   // by epoch
@@ -71,11 +72,12 @@ func (l *Lock) Occupied() int { return len(l.Holders) + len(l.Blocked) }
 // Waiting returns the number of waiters.
 func (l *Lock) Waiting() int { return l.waiters.Len() }
 
-// EachWaiter calls f with at most that many waiters, by epoch.
-func (l *Lock) EachWaiter(most int, f func(*Contender)) {
-	for e := l.waiters.Front(); e != nil && most > 0; e, most = e.Next(), most-1 {
+// eachWaiter calls f with the first waiters, by epoch, up to a limit.
+func (l *Lock) eachWaiter(limit int, f func(*Contender)) {
+	for e := l.waiters.Front(); e != nil && limit > 0; e = e.Next() {
 		c, _ := e.Value.(*Contender)
 		f(c)
+		limit--
 	}
 }
 
@@ -95,20 +97,24 @@ func (l *Lock) capacity(limit uint32) uint32 {
 	return limit
 }
 
-// promote makes holders of as many waiters as fit, and returns them.
+// promote turns waiters into holders while they fit, and returns the new holders.
 func (l *Lock) promote() []*Contender {
-	before := len(l.Holders)
 	if l.waiters.Len() == 0 {
 		return nil
 	}
+
+	before := len(l.Holders)
 	capacity := l.capacity(MaxLimit)
 	for first := l.waiters.Front(); first != nil; first = l.waiters.Front() {
 		c, _ := first.Value.(*Contender)
-		if capacity = min(capacity, c.limit); l.Occupied() >= int(capacity) {
+		capacity = min(capacity, c.limit)
+		if l.Occupied() >= int(capacity) {
 			break
 		}
+
 		l.waiters.Remove(first)
-		c.waits, l.Holders = nil, append(l.Holders, c)
+		c.waits = nil
+		l.Holders = append(l.Holders, c)
 	}
 	return l.Holders[before:]
 }

@@ -21,7 +21,9 @@ func blockedKey(epoch uint64) []byte {
 }
 
 func (b *BlockedSlot) record() []byte {
-	dst := record.AppendString(record.AppendString([]byte{record.Version}, b.NS), b.ID)
+	dst := []byte{record.Version}
+	dst = record.AppendString(dst, b.NS)
+	dst = record.AppendString(dst, b.ID)
 	return record.AppendUvarints(dst, b.Epoch, uint64(b.limit), b.Until)
 }
 
@@ -49,11 +51,14 @@ func (t *Table) Flush(w *record.Writer) {
 	for epoch, b := range t.unflushed {
 		var value []byte
 		if b != nil {
-			value, b.stored = b.record(), true
+			value = b.record()
+			b.stored = true
 		}
 		w.Put(record.KindMeta, blockedKey(epoch), value)
 	}
-	t.unflushed, t.unflushedBytes = make(map[uint64]*BlockedSlot), 0
+
+	t.unflushed = make(map[uint64]*BlockedSlot)
+	t.unflushedBytes = 0
 }
 
 // AppendLimit appends the end of a lease's record: its limit, if it is a contender.
@@ -83,10 +88,17 @@ func (t *Table) Load(key string, r record.Reader) (bool, error) {
 	if !strings.HasPrefix(key, blockedPrefix) {
 		return false, nil
 	}
-	b := &BlockedSlot{Identity: core.Identity{NS: r.Text(), ID: r.Text()}, Epoch: r.Uvarint(), limit: ReadLimit(&r), Until: r.Uvarint(), stored: true}
+
+	b := &BlockedSlot{stored: true}
+	b.NS = r.Text()
+	b.ID = r.Text()
+	b.Epoch = r.Uvarint()
+	b.limit = ReadLimit(&r)
+	b.Until = r.Uvarint()
 	if err := r.Err(); err != nil {
 		return true, err
 	}
+
 	if key != string(blockedKey(b.Epoch)) || t.blocked.Has(b) {
 		return true, record.ErrInconsistent
 	}
@@ -100,13 +112,15 @@ func (t *Table) Loaded(mark func(epoch uint64)) error {
 	if t.core.Rules < core.LockRules && len(t.loaded)+t.blocked.Len() > 0 {
 		return fmt.Errorf("locks at rules level %d: %w", t.core.Rules, record.ErrInconsistent)
 	}
+
 	slices.SortFunc(t.loaded, func(a, b *Contender) int { return cmp.Compare(a.Epoch, b.Epoch) })
 	for _, c := range t.loaded {
-		live := t.leases.Live(c.Epoch)
-		c.lock = t.Find(t.leases.Group(live.Group).NS(), Name(live.ID()))
+		name := t.lockOf(t.leases.Live(c.Epoch))
+		c.lock = t.Find(name.NS, name.ID)
 		mark(c.Epoch)
 		t.enqueue(c)
 	}
+
 	t.byName.Ascend(func(l *Lock) bool {
 		l.promote()
 		return true

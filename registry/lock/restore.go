@@ -13,10 +13,20 @@ func (r *Reader) OccupiedSlots() []BlockedSlot {
 	r.byName.Ascend(func(l *Lock) bool {
 		for _, c := range l.Holders {
 			live := r.leases.Live(c.Epoch)
-			slots = append(slots, BlockedSlot{Identity: core.Identity{NS: l.NS, ID: live.ID()}, Epoch: c.Epoch, limit: c.limit, Until: blockingTime(live.TTL)})
+			slots = append(slots, BlockedSlot{
+				Identity: core.Identity{NS: l.NS, ID: live.ID()},
+				Epoch:    c.Epoch,
+				Until:    blockingTime(live.TTL),
+				limit:    c.limit,
+			})
 		}
 		for _, b := range l.Blocked {
-			slots = append(slots, BlockedSlot{Identity: b.Identity, Epoch: b.Epoch, limit: b.limit, Until: b.Until - min(b.Until, r.core.ClusterMS)})
+			slots = append(slots, BlockedSlot{
+				Identity: b.Identity,
+				Epoch:    b.Epoch,
+				Until:    b.Until - min(b.Until, r.core.ClusterMS),
+				limit:    b.limit,
+			})
 		}
 		return true
 	})
@@ -33,24 +43,35 @@ func (t *Table) Dissolve(remove func(epoch uint64)) {
 		all = append(all, l)
 		return true
 	})
+
 	for _, l := range all {
-		slots, longest := slices.Clone(l.Blocked), uint32(0)
-		for _, b := range slots {
-			t.unblock(b)
+		t.dissolve(l, remove)
+	}
+}
+
+func (t *Table) dissolve(l *Lock, remove func(epoch uint64)) {
+	slots := slices.Clone(l.Blocked)
+	for _, b := range slots {
+		t.unblock(b)
+	}
+
+	queue := slices.Clone(l.Holders)
+	l.eachWaiter(l.Waiting(), func(c *Contender) { queue = append(queue, c) })
+
+	var longestTTL uint32
+	for _, c := range queue {
+		live := t.leases.Live(c.Epoch)
+		longestTTL = max(longestTTL, live.TTL)
+		if !c.Waits() {
+			holder := core.Identity{NS: l.NS, ID: live.ID()}
+			slots = append(slots, &BlockedSlot{Identity: holder, Epoch: c.Epoch, limit: c.limit})
 		}
-		queue := slices.Clone(l.Holders)
-		l.EachWaiter(l.Waiting(), func(c *Contender) { queue = append(queue, c) })
-		for _, c := range queue {
-			live := t.leases.Live(c.Epoch)
-			if longest = max(longest, live.TTL); !c.Waits() {
-				slots = append(slots, &BlockedSlot{Identity: core.Identity{NS: l.NS, ID: live.ID()}, Epoch: c.Epoch, limit: c.limit})
-			}
-			t.dequeue(c)
-			remove(c.Epoch)
-		}
-		for _, b := range slots {
-			t.blockFor(b, longest)
-		}
+		t.dequeue(c)
+		remove(c.Epoch)
+	}
+
+	for _, b := range slots {
+		t.blockFor(b, longestTTL)
 	}
 }
 
@@ -62,16 +83,23 @@ func (t *Table) Inherit(replaced []BlockedSlot) {
 		restored[b.Epoch] = b
 		return true
 	})
+
 	for _, b := range replaced {
 		b.Until = core.AddMS(t.core.ClusterMS, b.Until)
-		switch twin := restored[b.Epoch]; {
-		case twin == nil:
-		case twin.Identity == b.Identity:
-			t.unblock(twin)
-			b.Until, b.stored = max(b.Until, twin.Until), twin.stored
-		default: // the backup is of another cluster, and the epoch is the key of a slot's record
+
+		existing := restored[b.Epoch]
+		switch {
+		case existing == nil:
+		case existing.Identity == b.Identity:
+			t.unblock(existing)
+			b.Until = max(b.Until, existing.Until)
+			b.stored = existing.stored
+		default:
+			// The backup comes from another cluster. The epoch is the key of a slot's record, so it
+			// must be unique.
 			b.Epoch = t.core.NextRevision()
 		}
+
 		t.block(&b)
 		t.noteBlocked(&b)
 	}

@@ -21,19 +21,6 @@ import (
 // unblockSteps is how many blocked slots one entry frees at most.
 const unblockSteps = 100
 
-// Reader reads the locks of a Table. Its methods may run concurrently.
-type Reader struct {
-	core   *core.State
-	leases *lease.Reader
-
-	byName       ordered.Set[*Lock]
-	contenders   map[uint64]*Contender // by epoch
-	blocked      ordered.Set[*BlockedSlot]
-	blockedIn    map[string]uint32 // number of blocked slots by namespace
-	contendersIn map[string]int    // and of protectable contenders
-	regular      int               // number of locks for which IsRegular is true
-}
-
 // Table holds the locks of all namespaces.
 type Table struct {
 	Reader
@@ -63,49 +50,10 @@ func New(shared *core.State, live *lease.Reader) *Table {
 	return &Table{Reader: r, unflushed: make(map[uint64]*BlockedSlot)}
 }
 
-// Len returns the number of locks in use.
-func (r *Reader) Len() int { return r.byName.Len() }
-
-// CountRegular returns the number of locks in use, apart from those that are only used per request.
-func (r *Reader) CountRegular() int { return r.regular }
-
-// countUse counts a contender or a blocked slot that a lock gains (1) or loses (-1).
-func (t *Table) countUse(l *Lock, perRequest bool, change int) {
-	if !perRequest {
-		before := min(l.regular, 1)
-		l.regular += change
-		t.regular += min(l.regular, 1) - before
-	}
-}
-
-// Find returns a lock, or an empty one that is not in the table.
-func (r *Reader) Find(ns, name string) *Lock {
-	empty := &Lock{Identity: core.Identity{NS: ns, ID: name}}
-	l, _ := r.byName.Get(empty)
-	return cmp.Or(l, empty)
-}
-
-// Ascend calls yield with the locks from a name on, by namespace and name, until it returns false.
-func (r *Reader) Ascend(ns, name string, yield func(*Lock) bool) {
-	r.byName.AscendGreaterOrEqual(&Lock{Identity: core.Identity{NS: ns, ID: name}}, yield)
-}
-
-// Contender returns the contender of an epoch, or nil.
-func (r *Reader) Contender(epoch uint64) *Contender { return r.contenders[epoch] }
-
-// CountContenders returns the number of holders and waiters of all locks.
-func (r *Reader) CountContenders() int { return len(r.contenders) }
-
-// ProtectableContenders returns how many contenders of a namespace the lease table counts as protectable.
-func (r *Reader) ProtectableContenders(ns string) int { return r.contendersIn[ns] }
-
-// BlockedByNamespace returns the number of blocked slots of each namespace that has any. The caller must
-// not change the map.
-func (r *Reader) BlockedByNamespace() map[string]uint32 { return r.blockedIn }
-
 // TakeChanges returns the lists for registry.Outcome.Locks and Acquired, and begins new ones.
 func (t *Table) TakeChanges() (changed, acquired []core.Identity) {
-	changed, acquired, t.changed, t.acquired = t.changed, t.acquired, nil, nil
+	changed, acquired = t.changed, t.acquired
+	t.changed, t.acquired = nil, nil
 	return changed, acquired
 }
 
@@ -118,24 +66,29 @@ func (t *Table) Join(l *Lock, epoch uint64, limit uint32) {
 
 // Touch notes that the lease of an epoch has changed with the current revision, if it is a contender.
 func (t *Table) Touch(epoch uint64) {
-	if c := t.contenders[epoch]; c != nil {
-		c.lock.version -= c.version()
-		c.revision = t.core.Revision
-		c.lock.version += c.version()
-		t.settle(c.lock)
+	c := t.contenders[epoch]
+	if c == nil {
+		return
 	}
+
+	c.lock.version -= c.version()
+	c.revision = t.core.Revision
+	c.lock.version += c.version()
+	t.settle(c.lock)
 }
 
-// Leave takes a contender whose lease has ended out of its lock. Unless it is known to have stopped
-// working, the slot of a holder stays blocked for a TTL. That is later than the holder's own deadline,
-// which counts from before its last renewal, because cluster time never runs faster than real time.
+// Leave takes a contender whose lease has ended out of its lock. The slot of a holder stays blocked
+// for a TTL, unless the holder is known to have stopped working. The block outlasts the holder's own
+// deadline: that deadline counts from before the last renewal, and cluster time never runs faster
+// than real time.
 func (t *Table) Leave(c *Contender, id string, ttl uint32, stopped bool) {
-	who := core.Identity{NS: c.lock.NS, ID: id}
+	contender := core.Identity{NS: c.lock.NS, ID: id}
 	t.dequeue(c)
 	if !c.Waits() && !stopped {
-		t.blockFor(&BlockedSlot{Identity: who, Epoch: c.Epoch, limit: c.limit}, ttl)
+		t.blockFor(&BlockedSlot{Identity: contender, Epoch: c.Epoch, limit: c.limit}, ttl)
 	}
-	t.changed = append(t.changed, who)
+
+	t.changed = append(t.changed, contender)
 	t.settle(c.lock)
 }
 
@@ -145,6 +98,7 @@ func (t *Table) Release(ns, id string, epoch uint64) bool {
 	if t.blockedIn[ns] == 0 {
 		return false
 	}
+
 	for _, b := range t.Find(ns, Name(id)).Blocked {
 		if b.Epoch == epoch && b.ID == id {
 			t.free(b)
@@ -154,13 +108,13 @@ func (t *Table) Release(ns, id string, epoch uint64) bool {
 	return false
 }
 
-// Overdue reports whether the time of a blocked slot is over at a cluster time.
+// Overdue reports whether a blocked slot is due to be freed at a cluster time.
 func (t *Table) Overdue(now uint64) bool {
-	b, some := t.blocked.Min()
-	return some && b.Until <= now
+	b, ok := t.blocked.Min()
+	return ok && b.Until <= now
 }
 
-// DropRestedHolds frees the blocked slots whose time is over, each with a revision of its own. Its work is bounded.
+// EndEntry frees the blocked slots that are due, each with a revision of its own. Its work is bounded.
 func (t *Table) EndEntry() {
 	for steps := unblockSteps; steps > 0 && t.Overdue(t.core.ClusterMS); steps-- {
 		b, _ := t.blocked.Min()
@@ -168,7 +122,8 @@ func (t *Table) EndEntry() {
 	}
 }
 
-// settle follows every change of a lock. It fills the free slots, and notes whom to wake.
+// settle follows every change of a lock. It fills the free slots, and notes the changes for
+// TakeChanges.
 func (t *Table) settle(l *Lock) {
 	for _, c := range l.promote() {
 		c.HeldSince = t.core.Wall
@@ -177,6 +132,7 @@ func (t *Table) settle(l *Lock) {
 			t.acquired = append(t.acquired, l.Identity)
 		}
 	}
+
 	t.changed = append(t.changed, l.Identity)
 	if l.Occupied() == 0 {
 		t.byName.Delete(l)
@@ -186,25 +142,33 @@ func (t *Table) settle(l *Lock) {
 // enqueue adds a contender as the last waiter of its lock.
 func (t *Table) enqueue(c *Contender) {
 	live := t.leases.Live(c.Epoch)
-	c.revision, c.protectable, c.perRequest = live.Revision, live.IsProtectable(), lockname.IsPerRequest(live.ID())
+	c.revision = live.Revision
+	c.protectable = live.IsProtectable()
+	c.perRequest = lockname.IsPerRequest(live.ID())
+
 	t.countUse(c.lock, c.perRequest, 1)
 	t.byName.ReplaceOrInsert(c.lock)
 	t.contenders[c.Epoch] = c
 	t.contendersIn[c.lock.NS] += int(record.Bit(c.protectable, 1))
 	c.waits = c.lock.waiters.PushBack(c)
+
 	c.lock.version += c.version()
 	t.core.Sum += c.digest()
 }
 
+// dequeue removes a holder or a waiter from its lock.
 func (t *Table) dequeue(c *Contender) {
 	l := c.lock
 	delete(t.contenders, c.Epoch)
 	t.countUse(l, c.perRequest, -1)
-	if t.contendersIn[l.NS] -= int(record.Bit(c.protectable, 1)); t.contendersIn[l.NS] == 0 {
+	t.contendersIn[l.NS] -= int(record.Bit(c.protectable, 1))
+	if t.contendersIn[l.NS] == 0 {
 		delete(t.contendersIn, l.NS)
 	}
+
 	l.version -= c.version()
 	t.core.Sum -= c.digest()
+
 	if c.Waits() {
 		l.waiters.Remove(c.waits)
 	} else {
@@ -219,21 +183,27 @@ func (t *Table) blockFor(b *BlockedSlot, ttl uint32) {
 	t.noteBlocked(b)
 }
 
+// free removes a blocked slot with a revision of its own, and hands it to the next waiter.
 func (t *Table) free(b *BlockedSlot) {
 	t.core.NextRevision()
 	t.noteFreed(b)
 	t.settle(t.unblock(b))
 }
 
+// block adds a blocked slot to its lock, the indexes and the digest.
 func (t *Table) block(b *BlockedSlot) {
 	l := t.Find(b.NS, Name(b.ID))
 	t.byName.ReplaceOrInsert(l)
-	i, _ := slices.BinarySearchFunc(l.Blocked, b.Epoch, func(o *BlockedSlot, epoch uint64) int { return cmp.Compare(o.Epoch, epoch) })
+	i, _ := slices.BinarySearchFunc(l.Blocked, b.Epoch, func(o *BlockedSlot, epoch uint64) int {
+		return cmp.Compare(o.Epoch, epoch)
+	})
 	l.Blocked = slices.Insert(l.Blocked, i, b)
 	t.countUse(l, lockname.IsPerRequest(b.ID), 1)
+
 	hash := b.digest()
 	l.version += hash
 	t.core.Sum += hash
+
 	t.blocked.ReplaceOrInsert(b)
 	t.blockedIn[b.NS]++
 }
@@ -243,14 +213,28 @@ func (t *Table) unblock(b *BlockedSlot) *Lock {
 	l := t.Find(b.NS, Name(b.ID))
 	l.Blocked = slices.DeleteFunc(l.Blocked, func(o *BlockedSlot) bool { return o == b })
 	t.countUse(l, lockname.IsPerRequest(b.ID), -1)
+
 	hash := b.digest()
 	l.version -= hash
 	t.core.Sum -= hash
+
 	t.blocked.Delete(b)
-	if t.blockedIn[b.NS]--; t.blockedIn[b.NS] == 0 {
+	t.blockedIn[b.NS]--
+	if t.blockedIn[b.NS] == 0 {
 		delete(t.blockedIn, b.NS)
 	}
 	return l
+}
+
+// countUse counts a contender or a blocked slot that a lock gains (1) or loses (-1).
+func (t *Table) countUse(l *Lock, perRequest bool, change int) {
+	if perRequest {
+		return
+	}
+
+	before := min(l.regular, 1)
+	l.regular += change
+	t.regular += min(l.regular, 1) - before
 }
 
 // blockingTime returns for how many milliseconds a holder with that TTL blocks its slot.
