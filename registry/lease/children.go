@@ -8,7 +8,7 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// childKey is the place of a child among those of its parent.
+// childKey is the position of a child in the child index.
 type childKey struct {
 	parent uint64
 	held   byte // 1 if the child is held
@@ -27,12 +27,13 @@ func (k childKey) less(o childKey) bool {
 	return cmp.Or(cmp.Compare(k.parent, o.parent), cmp.Compare(k.held, o.held), cmp.Compare(k.epoch, o.epoch)) < 0
 }
 
-// childIndex finds the children of a lease, and those that have yet to follow their parent. It has
-// no records: the leases say which children are left, so every replica continues a cascade alike.
+// childIndex finds the children of a lease, and the children that have yet to follow their parent.
+// It has no records. The leases determine which children are left, so every replica continues a
+// cascade in the same way.
 type childIndex struct {
 	keys ordered.Set[childKey]
-	// unsettled has every parent that has ended and still has children, or whose children are not
-	// all held as it is. It may have others.
+	// unsettled contains every parent that has ended and still has children, and every parent that
+	// is held while a child is not, or the reverse. It may contain other parents too.
 	unsettled ordered.Set[uint64]
 }
 
@@ -58,7 +59,7 @@ func (x *childIndex) remove(l *Live) {
 	}
 }
 
-// first returns the first child of a parent from a place on.
+// first returns the first child of a parent at or after a key.
 func (x *childIndex) first(from childKey) (childKey, bool) {
 	k, ok := x.keys.Ceiling(from)
 	return k, ok && k.parent == from.parent
@@ -88,10 +89,10 @@ func (t *Table) addChild(l *Live) {
 
 // NextUnsettledChild returns a child whose parent has ended, or is held while the child is not, or
 // the reverse. The oldest parent comes first. The caller has to end, hold or release that child.
-func (t *Table) NextUnsettledChild() (slot uint32, some bool) {
+func (t *Table) NextUnsettledChild() (slot uint32, ok bool) {
 	for {
-		parent, some := t.children.unsettled.Min()
-		if !some {
+		parent, ok := t.children.unsettled.Min()
+		if !ok {
 			return 0, false
 		}
 		if key, found := t.unsettledChildOf(parent); found {
@@ -108,8 +109,8 @@ func (t *Table) unsettledChildOf(parent uint64) (childKey, bool) {
 	}
 
 	unlikeParent := record.Bit(t.At(slot).State != Held, 1)
-	key, some := t.children.first(childKey{parent: parent, held: unlikeParent})
-	return key, some && key.held == unlikeParent
+	key, ok := t.children.first(childKey{parent: parent, held: unlikeParent})
+	return key, ok && key.held == unlikeParent
 }
 
 // HasUnsettledChildren reports whether NextUnsettledChild may return a child.
@@ -117,8 +118,8 @@ func (r *Reader) HasUnsettledChildren() bool { return r.children.unsettled.Len()
 
 // HasChildren reports whether an epoch, which may have ended, has live children.
 func (r *Reader) HasChildren(epoch uint64) bool {
-	_, some := r.children.first(childKey{parent: epoch})
-	return some
+	_, ok := r.children.first(childKey{parent: epoch})
+	return ok
 }
 
 // VisitChildren visits the live children of an epoch until visit returns false.
@@ -136,8 +137,8 @@ func (r *Reader) Children(epoch uint64) iter.Seq[Lease] {
 	}
 }
 
-// ChildCount returns how many live children a lease has. It reads the count of the index, so that
-// it takes no longer for a parent of thousands.
+// ChildCount returns how many live children a lease has. It reads a count of the index, so its
+// cost does not depend on the number of children.
 func (r *Reader) ChildCount(l *Lease) int {
 	if !r.HasChildren(l.Epoch) {
 		return 0

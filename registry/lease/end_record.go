@@ -5,7 +5,7 @@ import "github.com/rollcall/rollcall/registry/core"
 // Cause says why a lease ended.
 type Cause uint8
 
-// The causes. Their names are those in a certificate (docs/openapi.yaml).
+// The causes. The API shows their names; see docs/openapi.yaml.
 const (
 	CauseExpired Cause = iota + 1
 	CauseLeft
@@ -29,7 +29,7 @@ type EndRecord struct {
 	LastSeq          uint64
 	LastRenewalAgeMS uint64
 	// RenewedAt is when the lease was last renewed, or granted if it never was, in Unix
-	// milliseconds. It is 0 in certificates of rules level 0, which do not have it.
+	// milliseconds. It is 0 in end records of rules level 0, which do not have it.
 	RenewedAt     int64
 	TTL           uint32
 	OverdueMS     uint64
@@ -38,29 +38,31 @@ type EndRecord struct {
 	EvictedBy     string // id of the token that evicted the lease, or ""
 	WithParent    bool   // the lease ended because its parent did
 	Failed        bool   // with CauseLeft: the holder left because it had failed
-	Reason        string // with Failed: what the holder said about it
+	Reason        string // with Failed: the holder's description of the failure
 
 	Details Details // "" below PresenceRules
 	Port    uint16
 }
 
 // Died reports whether the lease expired, was evicted, or left as failed.
-func (c *EndRecord) Died() bool {
-	return c.Cause == CauseExpired || c.Cause == CauseEvicted || c.Failed
+func (e *EndRecord) Died() bool {
+	return e.Cause == CauseExpired || e.Cause == CauseEvicted || e.Failed
 }
 
-// Spec returns what the lease had registered. It is not known below PresenceRules.
-func (c *EndRecord) Spec() (spec Spec, known bool) {
-	if c.Details == "" {
+// Spec returns the last Spec of the lease. It is not known below PresenceRules.
+func (e *EndRecord) Spec() (spec Spec, known bool) {
+	if e.Details == "" {
 		return spec, false
 	}
-	spec.Unpack(c.Details)
-	spec.Service, spec.Port = c.Service, c.Port
+
+	spec.Unpack(e.Details)
+	spec.Service = e.Service
+	spec.Port = e.Port
 	return spec, true
 }
 
-// SetSpec records what the lease had registered.
-func (c *EndRecord) SetSpec(spec *Spec) {
-	c.Details = spec.Details()
-	c.Port = spec.Port
+// SetSpec records the last Spec of the lease.
+func (e *EndRecord) SetSpec(spec *Spec) {
+	e.Details = spec.Details()
+	e.Port = spec.Port
 }

@@ -45,14 +45,21 @@ func (t *Table) FlushSize() int {
 // appendEnd may append further fields to the record of a lease.
 func (t *Table) Flush(w *record.Writer, appendEnd func(dst []byte, epoch uint64) []byte) {
 	for _, epoch := range t.unflushed.epochs {
-		if slot, alive := t.FindEpoch(epoch); alive {
-			l := t.At(slot)
-			l.marks = l.marks&^dirty | stored
-			value := w.Keep(appendEnd(t.appendRecord(w.Buffer(), l), epoch))
-			w.Put(record.KindLease, w.Keep(binary.BigEndian.AppendUint64(w.Buffer(), epoch)), value)
+		slot, alive := t.FindEpoch(epoch)
+		if !alive {
+			continue
 		}
+		l := t.At(slot)
+		l.marks = l.marks&^dirty | stored
+
+		value := t.appendRecord(w.Buffer(), l)
+		value = w.Keep(appendEnd(value, epoch))
+		key := w.Keep(binary.BigEndian.AppendUint64(w.Buffer(), epoch))
+		w.Put(record.KindLease, key, value)
 	}
-	t.unflushed.epochs, t.unflushed.bytes = nil, 0
+
+	t.unflushed.epochs = nil
+	t.unflushed.bytes = 0
 }
 
 // FlushNamed is Flush for the records of groups and holds.
@@ -62,6 +69,7 @@ func (t *Table) FlushNamed(w *record.Writer) {
 		if !ok {
 			return nil
 		}
+
 		g := t.Group(number)
 		g.stored = true
 		return binary.AppendUvarint([]byte{record.Version}, g.Revision)
@@ -74,12 +82,16 @@ func (t *Table) FlushNamed(w *record.Writer) {
 func (t *Table) appendRecord(dst []byte, l *Live) []byte {
 	g := t.Group(l.Group)
 	dst = append(dst, record.Version)
-	dst = record.AppendString(record.AppendString(dst, g.NS()), g.Service)
-	dst = record.AppendString(append(dst, byte(l.State), byte(l.Resumes())), string(l.Packed))
+	dst = record.AppendString(dst, g.NS())
+	dst = record.AppendString(dst, g.Service)
+	dst = append(dst, byte(l.State), byte(l.Resumes()))
+	dst = record.AppendString(dst, string(l.Packed))
 	dst = record.AppendUvarints(dst, uint64(l.Port), uint64(l.TTL), l.Revision, uint64(l.Born))
 	dst = binary.AppendVarint(dst, l.Granted)
+
 	if l.IsPinged() {
-		dst = binary.AppendVarint(record.AppendUvarints(dst, t.pingedAt[l.Epoch], l.Seq), l.Renewed)
+		dst = record.AppendUvarints(dst, t.pingedAt[l.Epoch], l.Seq)
+		dst = binary.AppendVarint(dst, l.Renewed)
 	}
 	return dst
 }

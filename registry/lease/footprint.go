@@ -23,10 +23,3 @@ func (r *Reader) Footprint() core.Footprint {
 		perChild.Times(r.children.keys.Len()),
 	)
 }
-
-// repack replaces the packed string of a lease.
-func (t *Table) repack(l *Live, to *Spec) {
-	t.packedBytes -= len(l.Packed)
-	l.Packed = Pack(l.ID(), l.Packed.Origin(), to)
-	t.packedBytes += len(l.Packed)
-}

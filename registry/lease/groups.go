@@ -14,22 +14,15 @@ type Group struct {
 }
 
 // NS returns the namespace of the group.
-func (e *Group) NS() string { return e.ns.name }
+func (g *Group) NS() string { return g.ns.name }
 
 // Tally counts the leases of a group or a namespace.
 type Tally struct {
 	Leases uint32
 	Held   uint32 // without children, which are held only by way of their parent
-	// The leases that are protectable. Held may have more than HeldProtected, because a
-	// leader of an earlier release holds the leases of tickets, too.
+	// These count the protectable leases. Held may exceed HeldProtected, because a leader of an
+	// earlier release also holds the leases of tickets.
 	Protected, HeldProtected uint32
-}
-
-// Instances counts the instances of a group; see Details.IsInstance.
-type Instances struct {
-	All, Alive      uint32
-	Jobs, AliveJobs uint32 // of those, the pinged ones without an address or a port
-	First           uint64 // the lowest epoch that was counted
 }
 
 type namespace struct {
@@ -54,7 +47,7 @@ func newGroups() groups {
 	return groups{namespaces: make(map[string]*namespace), spellings: make(spellings)}
 }
 
-// Group returns the group of a number, such as Lease.Group. The pointer is valid until the next change.
+// Group returns the group with a number, such as Live.Group. The pointer is valid until the next change.
 func (g *groups) Group(number uint32) *Group { return &g.list[number] }
 
 // Groups returns all groups by number. An unused number has a zero Group, whose NS must not be called.
@@ -76,31 +69,37 @@ func (g *groups) countLease(ns, service string, l *Live) {
 	if !ok {
 		number = g.addGroup(ns, service)
 	}
+
 	l.Group = number
 	g.changeCount(l, l.State, 1)
-	if e := g.Group(number); l.ByTicket() {
-		e.Tickets++
-	} else if e.Leases == e.Tickets+1 {
-		e.ns.irregular.countService(service, 1)
+
+	group := g.Group(number)
+	if l.ByTicket() {
+		group.Tickets++
+	} else if group.Leases == group.Tickets+1 {
+		// This is the group's first lease that is not a ticket's.
+		group.ns.irregular.countService(service, 1)
 	}
 }
 
-// changeCount adds to the numbers that a lease in a state belongs to.
-func (g *groups) changeCount(l *Live, state State, more int32) {
-	e := g.Group(l.Group)
-	e.ByState[state] += uint32(more)
-	g.countInstance(l, state, more)
-	held, protected := state == Held && l.marks&(child|pinged) == 0, l.IsProtectable()
-	for _, t := range [...]*Tally{&e.Tally, &e.ns.Tally} {
-		t.Leases += uint32(more)
+// changeCount adds delta to every count that includes a lease in this state.
+func (g *groups) changeCount(l *Live, state State, delta int32) {
+	group := g.Group(l.Group)
+	group.ByState[state] += uint32(delta)
+	g.countInstance(l, state, delta)
+
+	held := state == Held && l.marks&(child|pinged) == 0
+	protected := l.IsProtectable()
+	for _, t := range [...]*Tally{&group.Tally, &group.ns.Tally} {
+		t.Leases += uint32(delta)
 		if held {
-			t.Held += uint32(more)
+			t.Held += uint32(delta)
 		}
 		if protected {
-			t.Protected += uint32(more)
+			t.Protected += uint32(delta)
 		}
 		if held && protected {
-			t.HeldProtected += uint32(more)
+			t.HeldProtected += uint32(delta)
 		}
 	}
 }
@@ -118,6 +117,7 @@ func (g *groups) addGroup(ns, service string) uint32 {
 		g.namespaces[ns] = n
 		g.spellings.add(ns)
 	}
+
 	number := g.freeNumber()
 	*g.Group(number) = Group{ns: n, Service: service}
 	n.services[service] = number
@@ -148,50 +148,30 @@ func (g *groups) freeNumber() uint32 {
 	return uint32(len(g.list) - 1)
 }
 
-// uncountLease counts one lease less in a group, and removes the group and its namespace
-// when they are empty.
+// uncountLease undoes countLease. It removes the group and its namespace when they are empty.
 func (g *groups) uncountLease(l *Live) {
-	number, e := l.Group, g.Group(l.Group)
+	number := l.Group
+	group := g.Group(number)
 	g.changeCount(l, l.State, -1)
 	if l.ByTicket() {
-		e.Tickets--
-	} else if e.Leases == e.Tickets {
-		e.ns.irregular.countService(e.Service, -1)
+		group.Tickets--
+	} else if group.Leases == group.Tickets {
+		// This was the group's last lease that is not a ticket's.
+		group.ns.irregular.countService(group.Service, -1)
 	}
-	if e.Leases > 0 {
+	if group.Leases > 0 {
 		return
 	}
-	delete(e.ns.services, e.Service)
-	e.ns.byName.remove(newPosting(0, number), g.beforeService(e.Service))
-	if len(e.ns.services) == 0 {
-		delete(g.namespaces, e.NS())
-		g.spellings.remove(e.NS())
-	}
-	*e = Group{}
-	g.free = append(g.free, number)
-}
 
-// countInstance adds to the tally of a lease's group if the lease is an instance.
-func (g *groups) countInstance(l *Live, state State, more int32) {
-	e := g.Group(l.Group)
-	if e.Service == "" || l.marks&related != 0 && !l.Packed.Details().IsInstance() {
-		return
+	delete(group.ns.services, group.Service)
+	group.ns.byName.remove(newPosting(0, number), g.beforeService(group.Service))
+	if len(group.ns.services) == 0 {
+		delete(g.namespaces, group.NS())
+		g.spellings.remove(group.NS())
 	}
-	t := &e.Instances
-	g.withInstances -= int(min(t.All, 1))
-	t.All += uint32(more)
-	g.withInstances += int(min(t.All, 1))
-	if state == Alive {
-		t.Alive += uint32(more)
-	}
-	if l.IsPinged() && l.Port == 0 && !l.Packed.Details().HasAddress() {
-		if t.Jobs += uint32(more); state == Alive {
-			t.AliveJobs += uint32(more)
-		}
-	}
-	if t.First == 0 || l.Epoch < t.First {
-		t.First = l.Epoch
-	}
+
+	*group = Group{}
+	g.free = append(g.free, number)
 }
 
 // TallyOf returns the counts of a service, or with "" of a whole namespace.
@@ -206,7 +186,7 @@ func (g *groups) TallyOf(ns, service string) (t Tally) {
 	return t
 }
 
-// HeldIn returns the Held of TallyOf.
+// HeldIn returns Tally.Held of a service, or with "" of a whole namespace.
 func (g *groups) HeldIn(ns, service string) int { return int(g.TallyOf(ns, service).Held) }
 
 // sumHeld adds up Tally.Held of all namespaces.
@@ -216,9 +196,6 @@ func (g *groups) sumHeld() (count int) {
 	}
 	return count
 }
-
-// CountLiveServices returns how many groups have an instance.
-func (g *groups) CountLiveServices() int { return g.withInstances }
 
 // HasNamespace reports whether a namespace has leases.
 func (g *groups) HasNamespace(ns string) bool { return g.namespaces[ns] != nil }
@@ -233,11 +210,11 @@ func (g *groups) EachNamespace(f func(ns string)) {
 	}
 }
 
-// VisitServices visits the groups of a namespace whose services come after one, by service, until
-// visit returns false. So it never visits the group without a service.
+// VisitServices visits the groups of a namespace, sorted by service, until visit returns false. It
+// starts after the given service, so it never visits the group without a service.
 func (g *groups) VisitServices(ns, after string, visit func(number uint32) bool) {
 	if n := g.namespaces[ns]; n != nil {
-		// No name lies between after and this one.
+		// Appending a zero byte gives the least name that is greater than after.
 		n.byName.ascend(g.beforeService(after+"\x00"), func(p posting) bool { return visit(p.slot()) })
 	}
 }

@@ -7,10 +7,6 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// A hold is a period during which the overdue leases of a scope are held instead of expired. A scope is a
-// service or, with service "", a namespace without those of its services that have a hold of their own.
-// Every held lease is under a hold.
-
 // Limits of a hold, which no command can exceed.
 const (
 	MaxHoldMS     = 7 * 24 * 60 * 60 * 1000 // for its length, and for its rest
@@ -20,9 +16,12 @@ const (
 // holdPrefix begins the key of a hold's record.
 const holdPrefix = "hold"
 
-// Hold says that too many leases of a scope fell silent at once. It lasts as long as leases are
-// held, but at most until Ends. After a hold has reached Ends or was released, no lease of the scope
-// is held again until Rests.
+// Hold is a period during which the overdue leases of a scope are held instead of expired, because too
+// many of them fell silent at once. A scope is a service or, with service "", a namespace except for
+// the services that have a hold of their own. Every held lease is under a hold.
+//
+// A hold lasts as long as leases are held, but at most until Ends. After it has reached Ends or was
+// released, it rests: no lease of the scope is held again until Rests.
 type Hold struct {
 	NS, Service        string
 	Reason             string
@@ -34,8 +33,11 @@ type Hold struct {
 func (h *Hold) HasEnded(clusterMS uint64) bool { return clusterMS >= h.Ends }
 
 func (h *Hold) digest() uint64 {
-	d := digest.MixString(digest.MixString(h.Since, h.NS), h.Service)
-	return digest.Mix(digest.Mix(digest.MixString(d, h.Reason), h.Ends), h.Rests)
+	d := digest.MixString(h.Since, h.NS)
+	d = digest.MixString(d, h.Service)
+	d = digest.MixString(d, h.Reason)
+	d = digest.Mix(d, h.Ends)
+	return digest.Mix(d, h.Rests)
 }
 
 type holdScope struct{ ns, service string }
@@ -54,6 +56,7 @@ func (r *Reader) heldUnder(h *Hold) int {
 	if h.Service != "" {
 		return held
 	}
+
 	for other := range r.holds {
 		if other.ns == h.NS && other.service != "" {
 			held -= r.HeldIn(other.ns, other.service)
@@ -66,21 +69,28 @@ func (r *Reader) heldUnder(h *Hold) int {
 func (t *Table) BeginHold(ns, service, reason string, lengthMS, restMS uint64) {
 	ends := t.core.ClusterMS + min(lengthMS, MaxHoldMS)
 	t.putHold(&Hold{
-		NS: ns, Service: service, Reason: reason[:min(len(reason), MaxHoldReason)],
-		Since: t.core.ClusterMS, Ends: ends, Rests: ends + min(restMS, MaxHoldMS),
+		NS:      ns,
+		Service: service,
+		Reason:  reason[:min(len(reason), MaxHoldReason)],
+		Since:   t.core.ClusterMS,
+		Ends:    ends,
+		Rests:   ends + min(restMS, MaxHoldMS),
 	})
 }
 
 // ReleaseHolds ends the hold of one service, or with "" all holds of a namespace. Their rest begins.
 func (t *Table) ReleaseHolds(ns, service string) {
-	released := holdScope{ns, service}
-	if h := t.HoldOf(ns, service); h != nil && h.Service != service && t.HeldIn(ns, service) > 0 {
-		own := *h // the service gets a copy of its namespace's hold, which can end alone
-		own.Service, own.stored = service, false
+	// A service that is held under its namespace's hold gets a copy of that hold, which can end alone.
+	current := t.HoldOf(ns, service)
+	if current != nil && current.Service != service && t.HeldIn(ns, service) > 0 {
+		own := *current
+		own.Service = service
+		own.stored = false
 		t.putHold(&own)
 	}
-	for name, h := range t.holds {
-		if name == released || service == "" && name.ns == ns {
+
+	for scope, h := range t.holds {
+		if scope.ns == ns && (service == "" || scope.service == service) {
 			t.endHold(h)
 		}
 	}
@@ -90,9 +100,11 @@ func (t *Table) endHold(h *Hold) {
 	if h.HasEnded(t.core.ClusterMS) {
 		return
 	}
+
 	rest := h.Rests - h.Ends
 	t.core.Sum -= h.digest()
-	h.Ends, h.Rests = t.core.ClusterMS, t.core.ClusterMS+rest
+	h.Ends = t.core.ClusterMS
+	h.Rests = h.Ends + rest
 	t.core.Sum += h.digest()
 	t.unflushed.holds.Note(h.NS, h.Service, h.stored)
 }
@@ -100,8 +112,9 @@ func (t *Table) endHold(h *Hold) {
 // DropEmptyHolds removes the holds of a service and of its namespace if no lease is held under them any
 // more. They ended before their time, so the scope does not rest and a new hold may begin at once.
 func (t *Table) DropEmptyHolds(ns, service string) {
-	for _, name := range [...]holdScope{{ns, service}, {ns: ns}} {
-		if h := t.holds[name]; h != nil && !h.HasEnded(t.core.ClusterMS) && t.HeldIn(h.NS, h.Service) == 0 {
+	for _, scope := range [...]holdScope{{ns, service}, {ns: ns}} {
+		h := t.holds[scope]
+		if h != nil && !h.HasEnded(t.core.ClusterMS) && t.HeldIn(h.NS, h.Service) == 0 {
 			t.dropHold(h)
 		}
 	}
@@ -138,7 +151,10 @@ func (t *Table) flushHolds(w *record.Writer) {
 			return nil
 		}
 		h.stored = true
-		return record.AppendString(record.AppendUvarints([]byte{record.Version}, h.Since, h.Ends, h.Rests), h.Reason)
+
+		dst := []byte{record.Version}
+		dst = record.AppendUvarints(dst, h.Since, h.Ends, h.Rests)
+		return record.AppendString(dst, h.Reason)
 	})
 }
 
@@ -148,7 +164,16 @@ func (t *Table) loadHold(key string, r record.Reader) (bool, error) {
 	if !ok {
 		return false, nil
 	}
-	t.putHold(&Hold{NS: ns, Service: service, Since: r.Uvarint(), Ends: r.Uvarint(), Rests: r.Uvarint(), Reason: r.Text(), stored: true})
+
+	t.putHold(&Hold{
+		NS:      ns,
+		Service: service,
+		Since:   r.Uvarint(),
+		Ends:    r.Uvarint(),
+		Rests:   r.Uvarint(),
+		Reason:  r.Text(),
+		stored:  true,
+	})
 	return true, r.Err()
 }
 

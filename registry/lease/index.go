@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/registry/internal/digest"
-	"github.com/rollcall/rollcall/registry/record"
 )
 
 // Attribute is the kind of property by which leases are indexed.
@@ -38,6 +37,24 @@ func (r *Reader) SetOf(kind Attribute, ns, key, value string) Set {
 // Count returns the number of leases in a set.
 func (r *Reader) Count(set Set) int { return int(r.index.counts[uint32(set)]) }
 
+// Visit visits the leases of a set, sorted by id, until visit returns false. It starts at id, or
+// after id if beyond is true.
+func (r *Reader) Visit(set Set, id string, beyond bool, visit func(slot uint32, id string) bool) {
+	x := &r.index
+	hash := uint32(set)
+	place := func(p posting, known string) bool {
+		if p.hash() != hash {
+			return p.hash() < hash
+		}
+		c := x.compare(p, known, id)
+		return c < 0 || c == 0 && beyond
+	}
+
+	x.ascend(place, func(p posting) bool {
+		return p.hash() == hash && visit(p.slot(), x.id(p))
+	})
+}
+
 // index finds the leases of a namespace, service, tag, meta pair, owner or parent, sorted by id. One tree
 // holds all of them under hashes, so that an attribute that only one lease has takes no
 // more memory than others. Two attributes may have the same hash, so callers have to check
@@ -53,7 +70,12 @@ type index struct {
 }
 
 func (x *index) init(leases *slab, g *groups) {
-	*x = index{counts: make(map[uint32]uint32), seed: maphash.MakeSeed(), slab: leases, groups: g}
+	*x = index{
+		counts: make(map[uint32]uint32),
+		seed:   maphash.MakeSeed(),
+		slab:   leases,
+		groups: g,
+	}
 	x.order.id = x.id
 }
 
@@ -104,6 +126,7 @@ func (x *index) eachHash(l *Live, f func(hash uint32)) {
 	if l.State != Alive {
 		f(x.hash(ByUnready, g.NS(), "", ""))
 	}
+
 	l.Packed.Details().Attributes(func(kind Attribute, key, value string) bool {
 		f(x.hash(kind, g.NS(), key, value))
 		return true
@@ -126,14 +149,21 @@ func (x *index) removeLease(slot uint32) {
 // moveLease indexes a lease under the state that it is about to get.
 func (x *index) moveLease(slot uint32, to State) {
 	l := x.slab.At(slot)
-	p := newPosting(x.hash(ByUnready, x.groups.Group(l.Group).NS(), "", ""), slot)
+	ns := x.groups.Group(l.Group).NS()
+	p := newPosting(x.hash(ByUnready, ns, "", ""), slot)
 	if to != Alive {
 		x.addPosting(p, l.ID())
 		return
 	}
-	shared := 0 // another attribute of the lease may have the same hash, and needs the posting
-	x.eachHash(l, func(h uint32) { shared += int(record.Bit(h == p.hash(), 1)) })
-	if shared == 1 {
+
+	// Another attribute of the lease may have the same hash, and then still needs the posting.
+	uses := 0
+	x.eachHash(l, func(h uint32) {
+		if h == p.hash() {
+			uses++
+		}
+	})
+	if uses == 1 {
 		x.removePosting(p, l.ID())
 	}
 }
@@ -149,26 +179,12 @@ func (x *index) removePosting(p posting, id string) {
 	if !x.remove(p, x.placeOf(p, id)) {
 		return
 	}
+
 	x.postings--
-	if x.counts[p.hash()]--; x.counts[p.hash()] == 0 {
+	x.counts[p.hash()]--
+	if x.counts[p.hash()] == 0 {
 		delete(x.counts, p.hash())
 	}
-}
-
-// Visit visits the leases of a set whose id is at least id, or with beyond greater than
-// id, sorted by id.
-func (r *Reader) Visit(set Set, id string, beyond bool, visit func(slot uint32, id string) bool) {
-	x, hash := &r.index, uint32(set)
-	place := func(p posting, known string) bool {
-		if p.hash() != hash {
-			return p.hash() < hash
-		}
-		c := x.compare(p, known, id)
-		return c < 0 || c == 0 && beyond
-	}
-	x.ascend(place, func(p posting) bool {
-		return p.hash() == hash && visit(p.slot(), x.id(p))
-	})
 }
 
 // addAllLeases fills an empty index with all leases of the slab. It sorts the ids once instead of
@@ -178,7 +194,8 @@ func (x *index) addAllLeases() {
 	for _, n := range x.slotsByID() {
 		x.eachHash(x.slab.At(n.slot), func(h uint32) { postings = append(postings, newPosting(h, n.slot)) })
 	}
-	postings = slices.Compact(byHash(postings))
+	postings = slices.Compact(sortByHash(postings))
+
 	for _, p := range postings {
 		x.counts[p.hash()]++
 	}
@@ -186,34 +203,36 @@ func (x *index) addAllLeases() {
 	x.fillTree(postings)
 }
 
-// entitled is a slot and the id of its lease, so that sorting need not read leases.
-type entitled struct {
+// slotWithID pairs a slot with the id of its lease, so that sorting need not read leases.
+type slotWithID struct {
 	id   string
 	slot uint32
 }
 
 // slotsByID returns all leases of the slab, sorted by id.
-func (x *index) slotsByID() []entitled {
-	all := make([]entitled, 0, x.slab.live)
-	x.slab.Each(func(slot uint32, l *Live) { all = append(all, entitled{l.ID(), slot}) })
-	slices.SortFunc(all, func(a, b entitled) int {
+func (x *index) slotsByID() []slotWithID {
+	all := make([]slotWithID, 0, x.slab.live)
+	x.slab.Each(func(slot uint32, l *Live) { all = append(all, slotWithID{id: l.ID(), slot: slot}) })
+	slices.SortFunc(all, func(a, b slotWithID) int {
 		return cmp.Or(strings.Compare(a.id, b.id), cmp.Compare(a.slot, b.slot))
 	})
 	return all
 }
 
-// byHash sorts postings by hash, and keeps the order of postings with the same hash. It is
+// sortByHash sorts postings by hash, and keeps the order of postings with the same hash. It is
 // a radix sort, since comparing millions takes seconds. It overwrites its argument.
-func byHash(postings []posting) []posting {
+func sortByHash(postings []posting) []posting {
 	spare := make([]posting, len(postings))
 	for shift := 32; shift < 64; shift += 8 {
 		var starts [257]int
 		for _, p := range postings {
 			starts[1+int(byte(p>>shift))]++
 		}
+
 		for i := range 256 {
 			starts[i+1] += starts[i]
 		}
+
 		for _, p := range postings {
 			at := &starts[byte(p>>shift)]
 			spare[*at] = p

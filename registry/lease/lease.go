@@ -18,20 +18,21 @@ type Lease struct {
 	GrantedAt  int64  // Unix milliseconds
 	RenewedAt  int64  // Unix milliseconds; GrantedAt before the first renewal
 	Renewals   uint64
-	Missed     uint64 // seqs left out
+	Missed     uint64 // seqs that never arrived
 	Revision   uint64 // of the last change other than a renewal
 
-	// Slot finds the lease's deadline in this replica's Deadlines.
+	// Slot is the position of the lease in this replica's Table. It also finds the lease's deadline.
 	Slot uint32
 }
 
-// Drains tells whether the holder drains the lease, also while it is held.
+// Drains reports whether the holder drains the lease, also while it is held.
 func (l *Lease) Drains() bool { return l.State == Draining || l.Resumes == Draining }
 
+// IsDrained reports whether the lease drains for a reason other than a critical check.
 func (l *Lease) IsDrained() bool { return l.Drains() && !l.Spec.Check.Critical }
 
 // ByTicket reports whether the lease is a ticket's: it has an owner, and an id that the tickets of
-// this owner may write. Such a lease is no target of discovery, and no part of a Protection.
+// this owner may write. Discovery and protection ignore such a lease.
 func (l *Lease) ByTicket() bool { return ticketid.Matches(l.ID, l.Spec.Owner) }
 
 // IsPersonal reports whether the lease stands for a person: it has an owner other than its id, and no
@@ -39,9 +40,13 @@ func (l *Lease) ByTicket() bool { return ticketid.Matches(l.ID, l.Spec.Owner) }
 // port, whoever owns it.
 func (l *Lease) IsPersonal() bool { return IsPersonal(l.ID, l.Spec.Owner, l.Spec.Port) }
 
-// IsProtectable is lease.Live.IsProtectable for a copy.
+// IsPersonal is Lease.IsPersonal for a lease with this id, owner and port.
+func IsPersonal(id, owner string, port uint16) bool { return owner != "" && owner != id && port == 0 }
+
+// IsProtectable reports whether the lease can be held. See Live.IsProtectable.
 func (l *Lease) IsProtectable() bool { return !l.Spec.IsChild() && !l.Spec.Pinged && !l.ByTicket() }
 
+// SameContent reports whether two leases have the same state and Spec.
 func SameContent(a, b *Lease) bool {
 	return a.State == b.State && a.Resumes == b.Resumes && a.Spec.Equal(&b.Spec)
 }
@@ -49,16 +54,24 @@ func SameContent(a, b *Lease) bool {
 // metaWeight is the key in a lease's meta for the weight of its SRV record.
 const metaWeight = "weight"
 
-// Traffic returns the part of a lease that decides whether, where and how much it is called. The other meta stay
-// out, since the results of a batch must fit into one frame.
+// Traffic returns the fields of a lease that decide whether it gets traffic, where, and how much. It
+// omits the rest of the meta, because the results of a batch must fit into one frame.
 func (l *Lease) Traffic() Lease {
-	t := Lease{State: l.State, Resumes: l.Resumes, Spec: Spec{
-		Address: l.Spec.Address, Port: l.Spec.Port, Tags: l.Spec.Tags, Check: CheckResult{Critical: l.Spec.Check.Critical},
-	}}
-	if i := slices.IndexFunc(l.Spec.Meta, func(p Pair) bool { return p.Key == metaWeight }); i >= 0 {
-		t.Spec.Meta = []Pair{l.Spec.Meta[i]}
+	traffic := Lease{
+		State:   l.State,
+		Resumes: l.Resumes,
+		Spec: Spec{
+			Address: l.Spec.Address,
+			Port:    l.Spec.Port,
+			Tags:    l.Spec.Tags,
+			Check:   CheckResult{Critical: l.Spec.Check.Critical},
+		},
 	}
-	return t
+
+	if i := slices.IndexFunc(l.Spec.Meta, func(p Pair) bool { return p.Key == metaWeight }); i >= 0 {
+		traffic.Spec.Meta = []Pair{l.Spec.Meta[i]}
+	}
+	return traffic
 }
 
 // maxMarginMS is the longest margin.

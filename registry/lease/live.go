@@ -1,5 +1,7 @@
 package lease
 
+import "github.com/rollcall/rollcall/registry/record"
+
 // Live is one live lease. Only the Table writes its fields, except for Box, which belongs to package mail.
 //
 // It has 88 bytes and a single pointer, so that a million leases cost the garbage collector little.
@@ -21,30 +23,44 @@ type Live struct {
 	Revision uint64 // of the last change other than a renewal
 }
 
-// mark is a set of bits. Most of them repeat the ties of a lease, so that hot paths need not unpack it.
+// MailboxLink is a lease's reference to the mailbox of its id, so that a heartbeat needs no search. It is the
+// local number of the mailbox + 1, or 0 while there is none.
+type MailboxLink uint32
+
+// mark is a set of bits. Most of them repeat the relations of a lease, so that hot paths need not
+// unpack it.
 type mark uint8
 
 const (
-	dirty  mark = 1 << iota // it changed since the last Flush
-	stored                  // the store has a record of it
-	drains                  // it is held, and was draining before
-	related
-	child
-	follows
-	pinged
-	contends
+	dirty    mark = 1 << iota // it changed since the last Flush
+	stored                    // the store has a record of it
+	drains                    // it is held, and was draining before
+	related                   // see HasRelations
+	child                     // see IsChild
+	follows                   // see FollowsParent
+	pinged                    // see IsPinged
+	contends                  // see IsContender
 )
+
+// marks returns the marks that repeat the relations.
+func (s *Spec) marks() mark {
+	bits := record.Bit(s.HasRelations(), byte(related))
+	bits |= record.Bit(s.IsChild(), byte(child))
+	bits |= record.Bit(s.IsChild() && !s.Parent.OwnTTL, byte(follows))
+	bits |= record.Bit(s.Pinged, byte(pinged))
+	return mark(bits)
+}
 
 // ID returns the id that the lease holds.
 func (l *Live) ID() string { return l.Packed.ID() }
 
-// Missed returns how many seqs up to the last one never came.
+// Missed returns how many seqs up to the last one never arrived.
 func (l *Live) Missed() uint64 { return l.Seq - l.Renewals }
 
 // IsStored reports whether the store has a record of the lease.
 func (l *Live) IsStored() bool { return l.marks&stored != 0 }
 
-// HasRelations reports whether Ties returns any.
+// HasRelations reports whether the lease has any relation.
 func (l *Live) HasRelations() bool { return l.marks&related != 0 }
 
 // IsChild reports whether the lease has a parent.
@@ -59,16 +75,10 @@ func (l *Live) IsPinged() bool { return l.marks&pinged != 0 }
 // IsContender reports whether the lease holds a lock or waits for one.
 func (l *Live) IsContender() bool { return l.marks&contends != 0 }
 
-// MarkContender makes IsContender true for the lease in a slot. The mark is in no record and in no digest.
-func (t *Table) MarkContender(slot uint32) { t.At(slot).marks |= contends }
-
-// ByTicket reports whether the lease is a ticket's. See lease.Lease.ByTicket.
+// ByTicket reports whether the lease is a ticket's. See Lease.ByTicket.
 func (l *Live) ByTicket() bool { return l.HasRelations() && l.Packed.ByTicket() }
 
-// IsPersonal is lease.Lease.IsPersonal for a lease with this id, owner and port.
-func IsPersonal(id, owner string, port uint16) bool { return owner != "" && owner != id && port == 0 }
-
-// IsPersonal is lease.Lease.IsPersonal.
+// IsPersonal reports whether the lease stands for a person. See Lease.IsPersonal.
 func (l *Live) IsPersonal() bool { return IsPersonal(l.ID(), l.Relations().Owner, l.Port) }
 
 // IsProtectable reports whether a lease can be held, and counts towards a hold. A child is held with
@@ -76,7 +86,7 @@ func (l *Live) IsPersonal() bool { return IsPersonal(l.ID(), l.Relations().Owner
 // would let any visitor begin or prevent a hold.
 func (l *Live) IsProtectable() bool { return l.marks&(child|pinged) == 0 && !l.ByTicket() }
 
-// Relations returns the ties of the lease. It does not allocate.
+// Relations returns the relations of the lease. It does not allocate.
 func (l *Live) Relations() Relations {
 	if !l.HasRelations() {
 		return Relations{}
@@ -104,21 +114,3 @@ func (l *Live) setState(state, resumes State) {
 		l.marks |= drains
 	}
 }
-
-// Moment is the place of a command in the log: the index of its entry and its number
-// within the entry. A lease keeps the moment of its grant. So a replay ignores an earlier
-// beat with the same epoch, which a client guessed before the epoch was given.
-type Moment uint64
-
-const momentBits = 20
-
-// NewMoment returns the moment of a command of the entry at an index.
-func NewMoment(index uint64, command int) Moment {
-	return Moment(index<<momentBits | uint64(min(command, 1<<momentBits-1)))
-}
-
-func (m Moment) index() uint64 { return uint64(m >> momentBits) }
-
-// MailboxLink is a lease's reference to the mailbox of its id, so that a heartbeat needs no search. It is the
-// local number of the mailbox + 1, or 0 while there is none.
-type MailboxLink uint32

@@ -30,43 +30,60 @@ type Record struct {
 }
 
 // ReadRecord reads a record that Flush wrote, from after the version byte up to the caller's own fields.
-func ReadRecord(r *record.Reader) (v Record) {
-	g := &v.grant
+func ReadRecord(r *record.Reader) (rec Record) {
+	g := &rec.grant
 	g.NS = r.Text()
 	service := r.Text()
-	g.State, v.resumes = State(r.Byte()), State(r.Byte())
+	g.State = State(r.Byte())
+	rec.resumes = State(r.Byte())
+
 	packed := record.NewReader(r.Bytes())
 	g.ID = packed.Text()
-	if g.Origin.Key = packed.Text(); g.Origin.Key != "" {
+	g.Origin.Key = packed.Text()
+	if g.Origin.Key != "" {
 		g.Origin.Replaced = packed.Uvarint()
 	}
 	g.Spec = readDetails(&packed)
 	g.Spec.Service = service
-	g.Spec.Port, g.TTL, v.revision = r.Uvarint16(), r.Uvarint32(), r.Uvarint()
-	g.Born, v.granted = Moment(r.Uvarint()), r.Varint()
+
+	g.Spec.Port = r.Uvarint16()
+	g.TTL = r.Uvarint32()
+	rec.revision = r.Uvarint()
+	g.Born = Moment(r.Uvarint())
+	rec.granted = r.Varint()
 	if g.Spec.Pinged {
-		v.pingedAt, v.seq, v.renewed = r.Uvarint(), r.Uvarint(), r.Varint()
+		rec.pingedAt = r.Uvarint()
+		rec.seq = r.Uvarint()
+		rec.renewed = r.Varint()
 	}
-	if packed.Err() != nil || !ValidState(g.State, v.resumes) {
+
+	if packed.Err() != nil || !ValidState(g.State, rec.resumes) {
 		r.Fail()
 	}
-	return v
+	return rec
 }
 
 // Load adds the lease of an epoch. It cannot be found before EnterLoaded or Loaded.
-func (t *Table) Load(epoch uint64, v *Record) error {
+func (t *Table) Load(epoch uint64, rec *Record) error {
 	if epoch == 0 {
 		return fmt.Errorf("a lease has epoch 0: %w", record.ErrInconsistent)
 	}
-	_, l := t.place(&v.grant)
-	l.Epoch, l.Granted, l.Renewed, l.Revision = epoch, v.granted, v.granted, v.revision
+
+	_, l := t.place(&rec.grant)
+	l.Epoch = epoch
+	l.Granted = rec.granted
+	l.Renewed = rec.granted
+	l.Revision = rec.revision
 	l.marks |= stored
-	l.setState(v.grant.State, v.resumes)
+	l.setState(rec.grant.State, rec.resumes)
 	if l.IsPinged() {
-		t.pingedAt[epoch] = v.pingedAt
-		l.Seq, l.Renewals, l.Renewed = v.seq, v.seq, v.renewed
+		t.pingedAt[epoch] = rec.pingedAt
+		l.Seq = rec.seq
+		l.Renewals = rec.seq
+		l.Renewed = rec.renewed
 	}
-	t.countLease(v.grant.NS, v.grant.Spec.Service, l)
+
+	t.countLease(rec.grant.NS, rec.grant.Spec.Service, l)
 	return nil
 }
 
@@ -80,6 +97,7 @@ func (t *Table) LoadNamed(key string, r record.Reader) (bool, error) {
 	if !ok {
 		return false, nil
 	}
+
 	if t.loading.revisions == nil {
 		t.loading.revisions = make(map[groupName]uint64)
 	}
@@ -91,7 +109,7 @@ func (t *Table) LoadNamed(key string, r record.Reader) (bool, error) {
 func (t *Table) LoadedRecords() int { return t.live + len(t.loading.revisions) + len(t.holds) }
 
 // EnterLoaded makes the loaded leases findable by epoch and id. It does so for all at once,
-// since tables that grow would read each lease several times.
+// because growing hash tables would read each lease several times.
 func (t *Table) EnterLoaded() (err error) {
 	if t.loading.entered == t.live {
 		return nil
@@ -99,6 +117,7 @@ func (t *Table) EnterLoaded() (err error) {
 	if t.loading.entered > 0 {
 		return fmt.Errorf("a lease was loaded after the renewals: %w", record.ErrInconsistent)
 	}
+
 	t.loading.entered = t.live
 	t.epochs.Reserve(t.live)
 	t.ids.Reserve(t.live)
@@ -116,6 +135,7 @@ func (t *Table) enterOne(slot uint32, l *Live) error {
 	if known || taken {
 		return fmt.Errorf("duplicate epoch or id in the lease of epoch %d: %w", l.Epoch, record.ErrInconsistent)
 	}
+
 	t.enter(slot)
 	return nil
 }
@@ -124,18 +144,25 @@ func (t *Table) enterOne(slot uint32, l *Live) error {
 // are not live.
 func (t *Table) LoadRenewals(r *record.Reader, wall int64) {
 	for r.Len() > 0 {
-		epoch, seq, missed, age := r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Varint()
+		epoch := r.Uvarint()
+		seq := r.Uvarint()
+		missed := r.Uvarint()
+		age := r.Varint()
 		if missed >= seq {
 			r.Fail()
 		}
+
 		slot, alive := t.FindEpoch(epoch)
 		if r.Failed() || !alive {
 			continue
 		}
+
 		l := t.At(slot)
-		t.core.Sum -= l.digestBeats()
-		l.Seq, l.Renewals, l.Renewed = seq, seq-missed, wall-age
-		t.core.Sum += l.digestBeats()
+		t.core.Sum -= l.digestRenewals()
+		l.Seq = seq
+		l.Renewals = seq - missed
+		l.Renewed = wall - age
+		t.core.Sum += l.digestRenewals()
 	}
 }
 
@@ -143,13 +170,15 @@ func (t *Table) LoadRenewals(r *record.Reader, wall int64) {
 func (t *Table) Loaded() error {
 	err := t.EnterLoaded()
 	t.Each(func(_ uint32, l *Live) {
-		if l.Epoch > t.core.Revision || l.Revision > t.core.Revision || l.Revision < l.Epoch || l.Born.index() > t.core.Index {
+		revisionsAscend := l.Epoch <= l.Revision && l.Revision <= t.core.Revision
+		if !revisionsAscend || l.Born.index() > t.core.Index {
 			err = fmt.Errorf("the lease of epoch %d is newer than revision %d: %w", l.Epoch, t.core.Revision, record.ErrInconsistent)
 		}
 	})
 	if err != nil {
 		return err
 	}
+
 	t.index.addAllLeases()
 	for name, revision := range t.loading.revisions {
 		number, ok := t.FindGroup(name.ns, name.service)
@@ -157,7 +186,8 @@ func (t *Table) Loaded() error {
 			return fmt.Errorf("service %q: %w", name.service, record.ErrInconsistent)
 		}
 		g := t.Group(number)
-		g.Revision, g.stored = revision, true
+		g.Revision = revision
+		g.stored = true
 	}
 	t.loading = loading{}
 
@@ -175,6 +205,7 @@ func (t *Table) Restored() {
 			t.unflushed.noteLease(l)
 		}
 	})
+
 	for i := range t.list {
 		if g := &t.list[i]; g.Leases > 0 {
 			t.markGroupChanged(g)

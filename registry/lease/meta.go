@@ -5,6 +5,9 @@ import (
 	"strings"
 )
 
+// Pair is one entry of a lease's meta.
+type Pair struct{ Key, Value string }
+
 // MaxMetaPairs is how many pairs the meta of a lease may have after a MetaMerge.
 const MaxMetaPairs = 32
 
@@ -22,10 +25,12 @@ type MetaMerge struct {
 	Remove []string
 }
 
+// Names reports whether the merge sets or removes a key.
 func (m *MetaMerge) Names(key string) bool {
 	return slices.Contains(m.Remove, key) || slices.ContainsFunc(m.Set, func(p Pair) bool { return p.Key == key })
 }
 
+// ApplyTo returns a merged copy of a meta, sorted by key.
 func (m *MetaMerge) ApplyTo(meta []Pair) []Pair {
 	merged := slices.DeleteFunc(slices.Clone(meta), func(old Pair) bool { return m.Names(old.Key) })
 	merged = append(merged, m.Set...)
@@ -37,8 +42,7 @@ func (m *MetaMerge) ApplyTo(meta []Pair) []Pair {
 func (m *MetaMerge) Growth(meta []Pair) int {
 	growth := PairsSize(m.Set)
 	for i, old := range meta {
-		isOld := func(p Pair) bool { return p.Key == old.Key }
-		if slices.ContainsFunc(m.Set, isOld) || slices.Contains(m.Remove, old.Key) {
+		if m.Names(old.Key) {
 			growth -= PairsSize(meta[i : i+1])
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 )
 
-// spellings has the names with capitals, sorted, by their lower case.
+// spellings maps a lower-case name to its spellings with capitals, which are sorted.
 type spellings map[string][]string
 
 func (s spellings) add(name string) {
@@ -18,10 +18,14 @@ func (s spellings) add(name string) {
 
 func (s spellings) remove(name string) {
 	lower := strings.ToLower(name)
-	if i, found := slices.BinarySearch(s[lower], name); found {
-		if s[lower] = slices.Delete(s[lower], i, i+1); len(s[lower]) == 0 {
-			delete(s, lower)
-		}
+	i, found := slices.BinarySearch(s[lower], name)
+	if !found {
+		return
+	}
+
+	s[lower] = slices.Delete(s[lower], i, i+1)
+	if len(s[lower]) == 0 {
+		delete(s, lower)
 	}
 }
 
@@ -29,7 +33,8 @@ func (s spellings) remove(name string) {
 // or "". The exact spelling wins, then the first in byte order.
 func (g *groups) NamespaceIgnoringCase(name string) string {
 	lower := strings.ToLower(name)
-	switch others := g.spellings[lower]; {
+	others := g.spellings[lower]
+	switch {
 	case g.namespaces[name] != nil:
 		return name
 	case len(others) > 0:
@@ -60,9 +65,10 @@ type irregularNames struct {
 // irregularVersions is shared, because a snapshot replaces the replica.
 var irregularVersions atomic.Uint64
 
-// countService counts a service that comes (1) or goes (-1), if its name is irregular.
-func (n *irregularNames) countService(name string, step int) {
+// countService counts a service that is added (1) or removed (-1), if its name is irregular.
+func (n *irregularNames) countService(name string, delta int) {
 	if strings.ContainsFunc(name, func(c rune) bool { return c == '.' || 'A' <= c && c <= 'Z' }) {
-		n.count, n.version = n.count+step, irregularVersions.Add(1)
+		n.count += delta
+		n.version = irregularVersions.Add(1)
 	}
 }

@@ -16,21 +16,22 @@ func numbered() order {
 	return order{id: func(p posting) string { return strconv.FormatUint(uint64(p), 10) }}
 }
 
-// checkNode checks that inner nodes know the least posting of each child, that
-// all leaves are equally deep, and returns the depth and what is below.
+// checkNode checks that inner nodes know the least posting of each child, and that all leaves are
+// equally deep. It returns the depth of n and the postings below it.
 func checkNode(t *testing.T, n *orderNode) (depth int, below []posting) {
 	t.Helper()
 	if len(n.items) > orderMax {
-		t.Fatalf("a node of %d items", len(n.items))
+		t.Fatalf("got a node of %d items, want at most %d", len(n.items), orderMax)
 	}
-	if n.kids == nil {
+	if n.children == nil {
 		return 1, n.items
 	}
-	if len(n.kids) != len(n.items) || len(n.ids) != len(n.items) {
-		t.Fatalf("%d children, %d least postings", len(n.kids), len(n.items))
+	if len(n.children) != len(n.items) || len(n.ids) != len(n.items) {
+		t.Fatalf("%d children, %d least postings", len(n.children), len(n.items))
 	}
-	for i, kid := range n.kids {
-		d, items := checkNode(t, kid)
+
+	for i, node := range n.children {
+		d, items := checkNode(t, node)
 		if i > 0 && d != depth {
 			t.Fatalf("leaves at depth %d and %d", d, depth)
 		}
@@ -38,9 +39,10 @@ func checkNode(t *testing.T, n *orderNode) (depth int, below []posting) {
 			t.Fatalf("least posting of a child is not %x", n.items[i])
 		}
 		if want := numbered().id(items[0]); n.ids[i] != want {
-			t.Fatalf("the least id of a child is %s, not %s", want, n.ids[i])
+			t.Fatalf("got %s as the least id of a child, want %s", n.ids[i], want)
 		}
-		depth, below = d, append(below, items...)
+		depth = d
+		below = append(below, items...)
 	}
 	return depth + 1, below
 }
@@ -58,18 +60,20 @@ func TestOrderIsASortedSet(t *testing.T) {
 			r := rand.New(rand.NewPCG(1, 2))
 			o := numbered()
 			set := make(map[posting]bool)
+
 			for i := range 30_000 {
 				p := shape.next(r, i)
 				if added := o.insert(p, at(p)); added == set[p] {
-					t.Fatalf("insert of %d said %v", p, added)
+					t.Fatalf("insert of %d: got %v, want %v", p, added, !set[p])
 				}
 				set[p] = true
 			}
 			checkOrder(t, &o, set)
+
 			for i := range 60_000 {
 				p := shape.next(r, r.IntN(30_000))
 				if removed := o.remove(p, at(p)); removed != set[p] {
-					t.Fatalf("remove of %d said %v", p, removed)
+					t.Fatalf("remove of %d: got %v, want %v", p, removed, set[p])
 				}
 				delete(set, p)
 				if i%10_000 == 0 {
@@ -77,6 +81,7 @@ func TestOrderIsASortedSet(t *testing.T) {
 				}
 			}
 			checkOrder(t, &o, set)
+
 			for p := range set {
 				o.remove(p, at(p))
 			}
@@ -95,6 +100,7 @@ func checkOrder(t *testing.T, o *order, set map[posting]bool) {
 	if _, got := checkNode(t, o.root); !slices.Equal(got, want) {
 		t.Fatalf("the tree holds %d postings, want %d", len(got), len(want))
 	}
+
 	for _, from := range []posting{0, 1, 777, 19_999, 40_000, 100_000} {
 		i, _ := slices.BinarySearch(want, from)
 		var got []posting
@@ -108,7 +114,7 @@ func checkOrder(t *testing.T, o *order, set map[posting]bool) {
 	}
 }
 
-func TestOrderBuiltAtOnceIsTheSame(t *testing.T) {
+func TestFilledOrderAcceptsInserts(t *testing.T) {
 	for _, n := range []int{0, 1, orderMax, orderMax + 1, orderMax * orderMax, 50_000} {
 		o := numbered()
 		set := make(map[posting]bool)
@@ -121,6 +127,7 @@ func TestOrderBuiltAtOnceIsTheSame(t *testing.T) {
 		if n > 0 {
 			checkOrder(t, &o, set)
 		}
+
 		for i := range 500 {
 			o.insert(posting(2*i+1), at(posting(2*i+1)))
 			set[posting(2*i+1)] = true
@@ -129,16 +136,17 @@ func TestOrderBuiltAtOnceIsTheSame(t *testing.T) {
 	}
 }
 
-func TestByHashIsAStableSort(t *testing.T) {
+func TestSortByHashIsStable(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 6))
 	for _, n := range []int{0, 1, 2, 1000, 30_000} {
 		postings := make([]posting, n)
 		for i := range postings {
 			postings[i] = newPosting(r.Uint32()>>r.Uint32N(32), r.Uint32())
 		}
+
 		want := slices.Clone(postings)
 		slices.SortStableFunc(want, func(a, b posting) int { return cmp.Compare(a.hash(), b.hash()) })
-		if !slices.Equal(byHash(postings), want) {
+		if !slices.Equal(sortByHash(postings), want) {
 			t.Fatalf("%d postings are not in order", n)
 		}
 	}

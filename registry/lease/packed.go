@@ -2,6 +2,7 @@ package lease
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
 	"github.com/rollcall/rollcall/registry/record"
@@ -11,7 +12,7 @@ import (
 // with its length. Strings that are read from it share its memory.
 type Packed string
 
-// Details is the end of a packed string: the address, the tags, the meta, and the ties if any.
+// Details is the end of a packed string: the address, the tags, the meta, and the relations if any.
 type Details string
 
 // Origin has the values that the response to a repeated grant needs. It is kept only for grants
@@ -22,11 +23,12 @@ type Origin struct {
 }
 
 // Pack returns the packed string of a lease.
-func Pack(id string, from Origin, s *Spec) Packed {
-	dst := make([]byte, 0, len(id)+len(from.Key)+16+s.detailsSize())
-	dst = record.AppendString(record.AppendString(dst, id), from.Key)
-	if from.Key != "" {
-		dst = binary.AppendUvarint(dst, from.Replaced)
+func Pack(id string, origin Origin, s *Spec) Packed {
+	dst := make([]byte, 0, len(id)+len(origin.Key)+16+s.detailsSize())
+	dst = record.AppendString(dst, id)
+	dst = record.AppendString(dst, origin.Key)
+	if origin.Key != "" {
+		dst = binary.AppendUvarint(dst, origin.Replaced)
 	}
 	return Packed(s.appendDetails(dst))
 }
@@ -49,36 +51,42 @@ func (s *Spec) appendDetails(dst []byte) []byte {
 	return relations.Append(dst)
 }
 
-// AppendPairs appends the length of a list and its pairs.
-func AppendPairs(dst []byte, list []Pair) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(list)))
-	for _, p := range list {
-		dst = record.AppendString(record.AppendString(dst, p.Key), p.Value)
-	}
-	return dst
-}
-
-// ReadPairs reads a list of AppendPairs. It returns nil for none.
-func ReadPairs(r *record.Reader) []Pair {
-	n := r.Count(2)
-	if n == 0 {
-		return nil
-	}
-	list := make([]Pair, n)
-	for i := range list {
-		list[i] = Pair{Key: r.Text(), Value: r.Text()}
-	}
-	return list
-}
-
 // readDetails reads the rest of r as Details, and checks them.
 func readDetails(r *record.Reader) Spec {
-	s := Spec{Address: r.Text(), Tags: r.Texts(), Meta: ReadPairs(r)}
+	s := Spec{
+		Address: r.Text(),
+		Tags:    r.Texts(),
+		Meta:    ReadPairs(r),
+	}
 	if r.Len() > 0 {
 		relations := readRelations(r)
 		s.setRelations(&relations)
 	}
 	return s
+}
+
+// Unpack sets all fields except Service and Port, and reuses the slices of s.
+func (s *Spec) Unpack(d Details) {
+	c := record.Cutter(d)
+	s.Address = c.Text()
+
+	n := int(c.Uvarint())
+	s.Tags = slices.Grow(s.Tags[:0], n)
+	for range n {
+		s.Tags = append(s.Tags, c.Text())
+	}
+
+	n = int(c.Uvarint())
+	s.Meta = slices.Grow(s.Meta[:0], n)
+	for range n {
+		s.Meta = append(s.Meta, Pair{Key: c.Text(), Value: c.Text()})
+	}
+
+	var relations Relations
+	if c != "" {
+		relations = CutRelations(&c)
+	}
+	s.setRelations(&relations)
 }
 
 // ID returns the id. It is fast for ids below 128 bytes, since every comparison in an index
@@ -91,24 +99,25 @@ func (p Packed) ID() string {
 	return c.Text()
 }
 
-// Origin returns the origin.
+// Origin returns the origin of the grant.
 func (p Packed) Origin() Origin {
 	c := record.Cutter(p)
-	c.Text()
+	c.Text() // id
 	return cutOrigin(&c)
 }
 
-func cutOrigin(c *record.Cutter) (from Origin) {
-	if from.Key = c.Text(); from.Key != "" {
-		from.Replaced = c.Uvarint()
+func cutOrigin(c *record.Cutter) (origin Origin) {
+	origin.Key = c.Text()
+	if origin.Key != "" {
+		origin.Replaced = c.Uvarint()
 	}
-	return from
+	return origin
 }
 
 // Details returns the details.
 func (p Packed) Details() Details {
 	c := record.Cutter(p)
-	c.Text()
+	c.Text() // id
 	cutOrigin(&c)
 	return Details(c)
 }
@@ -119,19 +128,21 @@ func (p Packed) ByTicket() bool { return ticketid.Matches(p.ID(), p.Details().Re
 // HasAddress reports whether the details, which may be empty, have an address.
 func (d Details) HasAddress() bool { return d != "" && d[0] != 0 }
 
-// Relations returns the ties in the details, which may be empty. It does not allocate.
+// Relations returns the relations in the details, which may be empty. It does not allocate.
 func (d Details) Relations() Relations {
 	if d == "" {
 		return Relations{}
 	}
+
 	c := record.Cutter(d)
-	c.Text()
+	c.Text() // address
 	for n := c.Uvarint(); n > 0; n-- {
-		c.Text()
+		c.Text() // tag
 	}
 	for n := 2 * c.Uvarint(); n > 0; n-- {
-		c.Text()
+		c.Text() // key or value of the meta
 	}
+
 	if c == "" {
 		return Relations{}
 	}
@@ -142,7 +153,7 @@ func (d Details) Relations() Relations {
 // (in key, with value ""), until f returns false.
 func (d Details) Attributes(f func(kind Attribute, key, value string) bool) {
 	c := record.Cutter(d)
-	c.Text()
+	c.Text() // address
 	for n := c.Uvarint(); n > 0; n-- {
 		if !f(ByTag, c.Text(), "") {
 			return
@@ -156,26 +167,21 @@ func (d Details) Attributes(f func(kind Attribute, key, value string) bool) {
 	if c == "" {
 		return
 	}
-	if ties := CutRelations(&c); (ties.Owner == "" || f(ByOwner, ties.Owner, "")) && ties.IsChild() {
-		f(ByParent, ties.Parent.ID, "")
+
+	relations := CutRelations(&c)
+	if relations.Owner != "" && !f(ByOwner, relations.Owner, "") {
+		return
+	}
+	if relations.IsChild() {
+		f(ByParent, relations.Parent.ID, "")
 	}
 }
 
 // Has reports whether the lease has an attribute.
 func (d Details) Has(kind Attribute, key, value string) (found bool) {
-	d.Attributes(func(k Attribute, a, b string) bool {
-		found = k == kind && a == key && b == value
+	d.Attributes(func(otherKind Attribute, otherKey, otherValue string) bool {
+		found = otherKind == kind && otherKey == key && otherValue == value
 		return !found
 	})
 	return found
-}
-
-// ConsulMarker is in the meta of a service that was registered through the Consul API. It tells
-// the services of an agent, which are children of its machine, from room memberships.
-var ConsulMarker = Pair{Key: "registered-by", Value: "consul"}
-
-// IsInstance is lease.Spec.IsInstance for a lease that has a service. It does not allocate.
-func (d Details) IsInstance() bool {
-	ties := d.Relations()
-	return ties.Owner == "" && (!ties.IsChild() || d.Has(ByMeta, ConsulMarker.Key, ConsulMarker.Value))
 }

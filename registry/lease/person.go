@@ -18,7 +18,8 @@ type Person struct {
 	Profile string       // JSON
 	Stamp   ProfileStamp // of Profile
 
-	Writes string // encoded metaWrites, which Apply sets from MetaOrderRules on
+	// Writes encodes when each key of the meta was written. Apply sets it from MetaOrderRules on.
+	Writes string
 }
 
 // Status says whether a person who has a device is available.
@@ -50,8 +51,8 @@ type ProfileStamp struct {
 }
 
 // After reports whether the ticket is newer than another.
-func (p ProfileStamp) After(o ProfileStamp) bool {
-	return cmp.Or(cmp.Compare(p.Issued, o.Issued), cmp.Compare(p.Arrived, o.Arrived)) > 0
+func (s ProfileStamp) After(o ProfileStamp) bool {
+	return cmp.Or(cmp.Compare(s.Issued, o.Issued), cmp.Compare(s.Arrived, o.Arrived)) > 0
 }
 
 // Append appends the encoded stamp, or nothing if it is zero.
@@ -64,7 +65,11 @@ func (s ProfileStamp) Append(dst []byte) []byte {
 
 // ReadProfileStamp reads a stamp that is not zero.
 func ReadProfileStamp(r *record.Reader) ProfileStamp {
-	s := ProfileStamp{Issued: r.Uvarint(), Arrived: r.Uvarint(), Rooms: r.Uvarint()}
+	s := ProfileStamp{
+		Issued:  r.Uvarint(),
+		Arrived: r.Uvarint(),
+		Rooms:   r.Uvarint(),
+	}
 	if s == (ProfileStamp{}) {
 		r.Fail()
 	}

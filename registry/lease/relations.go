@@ -6,7 +6,7 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// Relations are the optional fields of a lease, which lease.Spec describes. A lease without any has
+// Relations are the optional fields of a lease, which Spec describes. A lease without any has
 // the encoding of the first release.
 type Relations struct {
 	Owner    string
@@ -19,26 +19,23 @@ type Relations struct {
 }
 
 // IsChild reports whether the lease has a parent.
-func (t *Relations) IsChild() bool { return t.Parent.Epoch != 0 }
+func (rel *Relations) IsChild() bool { return rel.Parent.Epoch != 0 }
 
 // IsDevice reports whether the lease keeps its owner online.
-func (t *Relations) IsDevice() bool { return t.Owner != "" && !t.Parent.SameOwner }
+func (rel *Relations) IsDevice() bool { return rel.Owner != "" && !rel.Parent.SameOwner }
 
-// Any reports whether the lease has a tie.
-func (t *Relations) Any() bool {
-	return t.Owner != "" || t.IsChild() || t.OnClose.Leaves || t.Pinged || t.Check.Critical || t.Contends || t.Person != Person{}
+// Any reports whether the lease has any relation.
+func (rel *Relations) Any() bool {
+	if rel.Owner != "" || rel.Parent.Epoch != 0 || rel.OnClose.Leaves {
+		return true
+	}
+	if rel.Pinged || rel.Check.Critical || rel.Contends {
+		return true
+	}
+	return rel.Person != Person{}
 }
 
-// marks returns the marks that repeat the relations.
-func (s *Spec) marks() mark {
-	bits := record.Bit(s.HasRelations(), byte(related))
-	bits |= record.Bit(s.IsChild(), byte(child))
-	bits |= record.Bit(s.IsChild() && !s.Parent.OwnTTL, byte(follows))
-	bits |= record.Bit(s.Pinged, byte(pinged))
-	return mark(bits)
-}
-
-// Bits that begin the encoded ties. They are a uvarint.
+// The encoded relations begin with a uvarint of these bits.
 const (
 	relationParent = 1 << iota
 	relationOwnTTL
@@ -55,101 +52,136 @@ const (
 )
 
 // Size returns about how many bytes Append appends.
-func (t *Relations) Size() int {
-	if !t.Any() {
+func (rel *Relations) Size() int {
+	if !rel.Any() {
 		return 0
 	}
-	return len(t.Owner) + len(t.Parent.ID) + len(t.Check.Output) + len(t.Person.Profile) + len(t.Person.Writes) + t.Person.Stamp.size() + 32
+	return len(rel.Owner) + len(rel.Parent.ID) + len(rel.Check.Output) +
+		len(rel.Person.Profile) + len(rel.Person.Writes) + rel.Person.Stamp.size() + 32
 }
 
-// Append appends the encoded ties, or nothing if there are none.
-func (t *Relations) Append(dst []byte) []byte {
-	if !t.Any() {
+// Append appends the encoded relations, or nothing if there are none.
+func (rel *Relations) Append(dst []byte) []byte {
+	if !rel.Any() {
 		return dst
 	}
-	var high uint64 // the bits that do not fit into a byte
-	if t.Person.Writes != "" {
-		high |= relationWrites
-	}
-	if t.Person.Stamp != (ProfileStamp{}) {
-		high |= relationStamp
-	}
-	dst = binary.AppendUvarint(dst, high|uint64(record.Bit(t.IsChild(), relationParent)|record.Bit(t.Parent.OwnTTL, relationOwnTTL)|
-		record.Bit(t.Parent.SameOwner, relationSameOwner)|record.Bit(t.OnClose.Leaves, relationLeaves)|
-		record.Bit(t.Pinged, relationPinged)|record.Bit(t.Check.Critical, relationCritical)|record.Bit(t.Contends, relationContends)|
-		record.Bit(t.Person != Person{}, relationPerson)))
-	dst = record.AppendString(dst, t.Owner)
-	if t.IsChild() {
-		dst = binary.AppendUvarint(record.AppendString(dst, t.Parent.ID), t.Parent.Epoch)
-	}
-	if t.OnClose.Leaves {
-		dst = binary.AppendUvarint(dst, uint64(t.OnClose.GraceMS))
-	}
-	if t.Check.Critical {
-		dst = record.AppendString(dst, t.Check.Output)
-	}
-	if p := &t.Person; *p != (Person{}) {
-		dst = record.AppendString(append(dst, byte(p.Status), record.Bit(p.Idle, 1)), p.Profile)
-	}
-	if high&relationWrites != 0 {
-		dst = record.AppendString(dst, t.Person.Writes)
-	}
-	return t.Person.Stamp.Append(dst)
-}
 
-// readRelations reads and checks encoded ties, which must not be empty.
-func readRelations(r *record.Reader) (t Relations) {
-	bits := r.Uvarint()
-	t.Owner = r.Text()
+	bits := rel.bits()
+	dst = binary.AppendUvarint(dst, bits)
+	dst = record.AppendString(dst, rel.Owner)
 	if bits&relationParent != 0 {
-		t.Parent = Parent{ID: r.Text(), Epoch: r.Uvarint(), OwnTTL: bits&relationOwnTTL != 0, SameOwner: bits&relationSameOwner != 0}
+		dst = record.AppendString(dst, rel.Parent.ID)
+		dst = binary.AppendUvarint(dst, rel.Parent.Epoch)
 	}
 	if bits&relationLeaves != 0 {
-		t.OnClose = OnClose{Leaves: true, GraceMS: r.Uvarint32()}
+		dst = binary.AppendUvarint(dst, uint64(rel.OnClose.GraceMS))
 	}
-	t.Pinged, t.Contends = bits&relationPinged != 0, bits&relationContends != 0
 	if bits&relationCritical != 0 {
-		t.Check = CheckResult{Critical: true, Output: r.Text()}
+		dst = record.AppendString(dst, rel.Check.Output)
 	}
 	if bits&relationPerson != 0 {
-		t.Person = Person{Status: Status(r.Byte()), Idle: r.Flags(1) != 0, Profile: r.Text()}
+		dst = append(dst, byte(rel.Person.Status), record.Bit(rel.Person.Idle, 1))
+		dst = record.AppendString(dst, rel.Person.Profile)
 	}
 	if bits&relationWrites != 0 {
-		t.Person.Writes = r.Text()
+		dst = record.AppendString(dst, rel.Person.Writes)
+	}
+	return rel.Person.Stamp.Append(dst)
+}
+
+// bits returns the bits that begin the encoded relations.
+func (rel *Relations) bits() uint64 {
+	low := record.Bit(rel.IsChild(), relationParent)
+	low |= record.Bit(rel.Parent.OwnTTL, relationOwnTTL)
+	low |= record.Bit(rel.Parent.SameOwner, relationSameOwner)
+	low |= record.Bit(rel.OnClose.Leaves, relationLeaves)
+	low |= record.Bit(rel.Pinged, relationPinged)
+	low |= record.Bit(rel.Check.Critical, relationCritical)
+	low |= record.Bit(rel.Contends, relationContends)
+	low |= record.Bit(rel.Person != Person{}, relationPerson)
+
+	// The other bits do not fit into a byte.
+	bits := uint64(low)
+	if rel.Person.Writes != "" {
+		bits |= relationWrites
+	}
+	if rel.Person.Stamp != (ProfileStamp{}) {
+		bits |= relationStamp
+	}
+	return bits
+}
+
+// readRelations reads and checks encoded relations, which must not be empty.
+func readRelations(r *record.Reader) (rel Relations) {
+	bits := r.Uvarint()
+	rel.Pinged = bits&relationPinged != 0
+	rel.Contends = bits&relationContends != 0
+
+	rel.Owner = r.Text()
+	if bits&relationParent != 0 {
+		rel.Parent.ID = r.Text()
+		rel.Parent.Epoch = r.Uvarint()
+		rel.Parent.OwnTTL = bits&relationOwnTTL != 0
+		rel.Parent.SameOwner = bits&relationSameOwner != 0
+	}
+	if bits&relationLeaves != 0 {
+		rel.OnClose = OnClose{Leaves: true, GraceMS: r.Uvarint32()}
+	}
+	if bits&relationCritical != 0 {
+		rel.Check = CheckResult{Critical: true, Output: r.Text()}
+	}
+	if bits&relationPerson != 0 {
+		rel.Person.Status = Status(r.Byte())
+		rel.Person.Idle = r.Flags(1) != 0
+		rel.Person.Profile = r.Text()
+	}
+	if bits&relationWrites != 0 {
+		rel.Person.Writes = r.Text()
 	}
 	if bits&relationStamp != 0 {
-		t.Person.Stamp = ReadProfileStamp(r)
+		rel.Person.Stamp = ReadProfileStamp(r)
 	}
-	if bits > relationAll || !t.Any() || t.IsChild() != (bits&relationParent != 0) {
+
+	if bits > relationAll || !rel.Any() || rel.IsChild() != (bits&relationParent != 0) {
 		r.Fail()
 	}
-	return t
+	return rel
 }
 
-// CutRelations is readRelations without checks and without allocations.
-func CutRelations(c *record.Cutter) (t Relations) {
+// CutRelations reads encoded relations that are known to be valid. It does not allocate.
+func CutRelations(c *record.Cutter) (rel Relations) {
 	bits := c.Uvarint()
-	t.Owner = c.Text()
+	rel.Pinged = bits&relationPinged != 0
+	rel.Contends = bits&relationContends != 0
+
+	rel.Owner = c.Text()
 	if bits&relationParent != 0 {
-		t.Parent = Parent{ID: c.Text(), Epoch: c.Uvarint(), OwnTTL: bits&relationOwnTTL != 0, SameOwner: bits&relationSameOwner != 0}
+		rel.Parent.ID = c.Text()
+		rel.Parent.Epoch = c.Uvarint()
+		rel.Parent.OwnTTL = bits&relationOwnTTL != 0
+		rel.Parent.SameOwner = bits&relationSameOwner != 0
 	}
 	if bits&relationLeaves != 0 {
-		t.OnClose = OnClose{Leaves: true, GraceMS: uint32(c.Uvarint())}
+		rel.OnClose = OnClose{Leaves: true, GraceMS: uint32(c.Uvarint())}
 	}
-	t.Pinged, t.Contends = bits&relationPinged != 0, bits&relationContends != 0
 	if bits&relationCritical != 0 {
-		t.Check = CheckResult{Critical: true, Output: c.Text()}
+		rel.Check = CheckResult{Critical: true, Output: c.Text()}
 	}
 	if bits&relationPerson != 0 {
-		t.Person.Status, t.Person.Idle = Status((*c)[0]), (*c)[1] != 0
+		rel.Person.Status = Status((*c)[0])
+		rel.Person.Idle = (*c)[1] != 0
 		*c = (*c)[2:]
-		t.Person.Profile = c.Text()
+		rel.Person.Profile = c.Text()
 	}
 	if bits&relationWrites != 0 {
-		t.Person.Writes = c.Text()
+		rel.Person.Writes = c.Text()
 	}
 	if bits&relationStamp != 0 {
-		t.Person.Stamp = ProfileStamp{Issued: c.Uvarint(), Arrived: c.Uvarint(), Rooms: c.Uvarint()}
+		rel.Person.Stamp = ProfileStamp{
+			Issued:  c.Uvarint(),
+			Arrived: c.Uvarint(),
+			Rooms:   c.Uvarint(),
+		}
 	}
-	return t
+	return rel
 }

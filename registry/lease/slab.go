@@ -6,7 +6,7 @@ const (
 	chunkSize = 1 << chunkBits
 )
 
-// slab holds the live leases. A slot is the place of a lease in it, and is reused after the
+// slab holds the live leases. A slot is the position of a lease in it, and is reused after the
 // lease has ended.
 type slab struct {
 	chunks []*[chunkSize]Live
@@ -30,6 +30,7 @@ func (s *slab) takeSlot() uint32 {
 	if s.free == 0 {
 		s.grow()
 	}
+
 	slot := s.free - 1
 	l := s.At(slot)
 	s.free = l.TTL

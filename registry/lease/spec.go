@@ -4,10 +4,9 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/core"
-	"github.com/rollcall/rollcall/registry/record"
 )
 
-// Spec is what a holder registers about itself.
+// Spec describes a lease as its holder has registered it.
 type Spec struct {
 	Service string // "" or [A-Za-z0-9._-]{1,64}; with an owner, from PeopleRules on, any text
 	Address string
@@ -15,7 +14,7 @@ type Spec struct {
 	Tags    []string // in the order given, without repetition
 	Meta    []Pair   // sorted by Key, without repetition
 
-	// The ties of the lease, which no Patch changes. They need PresenceRules.
+	// The relations of the lease, which no Patch changes. They need PresenceRules.
 	Owner   string
 	Parent  Parent
 	OnClose OnClose
@@ -24,14 +23,12 @@ type Spec struct {
 	Pinged bool
 	// Check is the health check that keeps the lease draining, or zero. It needs PresenceRules.
 	Check CheckResult
-	// Contends marks a contender for a lock, also in its events and its end record. Contend sets it from rules level 4 on.
+	// Contends marks a contender for a lock, also in its events and its end record.
+	// registry.Contend sets it from rules level 4 on.
 	Contends bool
 	// Person is zero without an owner. It needs PeopleRules.
 	Person Person
 }
-
-// Pair is one entry of a lease's meta.
-type Pair struct{ Key, Value string }
 
 // CheckResult is the result of a health check.
 type CheckResult struct {
@@ -39,17 +36,17 @@ type CheckResult struct {
 	Output   string // only with Critical
 }
 
-// Parent names the lease with which a child ends. It is zero for a lease that is no child.
+// Parent names the lease with which a child ends. It is zero for a lease that is not a child.
 type Parent struct {
 	ID    string
 	Epoch uint64
 
 	// Apply sets the fields below.
 	OwnTTL    bool // the child also expires by itself
-	SameOwner bool // the child is no device, but belongs to one
+	SameOwner bool // the child is not a device, but belongs to one
 }
 
-// OnClose says what happens to a lease when its holder closes its session. See LeaveIdle.
+// OnClose says what happens to a lease when its holder closes its session. See registry.LeaveIdle.
 type OnClose struct {
 	Leaves  bool
 	GraceMS uint32
@@ -60,13 +57,6 @@ func (s *Spec) IsDevice() bool { return s.Owner != "" && !s.Parent.SameOwner }
 
 // IsChild reports whether the lease has a parent.
 func (s *Spec) IsChild() bool { return s.Parent.Epoch != 0 }
-
-// IsInstance reports whether the lease is an instance of a service: it has a service and no owner,
-// and is no child unless an agent registered it. The devices and room memberships of presence are
-// not instances.
-func (s *Spec) IsInstance() bool {
-	return s.Service != "" && s.Owner == "" && (!s.IsChild() || slices.Contains(s.Meta, ConsulMarker))
-}
 
 // DeviceOwner returns the owner if the lease is a device, and otherwise "".
 func (s *Spec) DeviceOwner() string {
@@ -85,16 +75,19 @@ func (s *Spec) ObeysKeptDrain(rules uint32) bool {
 	return !s.Contends
 }
 
+// Equal reports whether two specs have the same fields.
 func (s *Spec) Equal(o *Spec) bool {
-	return s.Service == o.Service && s.Address == o.Address && s.Port == o.Port &&
-		slices.Equal(s.Tags, o.Tags) && slices.Equal(s.Meta, o.Meta) &&
-		s.Owner == o.Owner && s.Parent == o.Parent && s.OnClose == o.OnClose && s.Pinged == o.Pinged && s.Check == o.Check && s.Contends == o.Contends &&
-		s.Person == o.Person
+	sameEndpoint := s.Service == o.Service && s.Address == o.Address && s.Port == o.Port
+	if !sameEndpoint || !slices.Equal(s.Tags, o.Tags) || !slices.Equal(s.Meta, o.Meta) {
+		return false
+	}
+	return s.Relations() == o.Relations()
 }
 
+// HasRelations reports whether the lease has any relation.
 func (s *Spec) HasRelations() bool {
-	t := s.Relations()
-	return t.Any()
+	relations := s.Relations()
+	return relations.Any()
 }
 
 // Relations returns the optional fields.
@@ -118,28 +111,4 @@ func (s *Spec) setRelations(to *Relations) {
 	s.Contends = to.Contends
 	s.Check = to.Check
 	s.Person = to.Person
-}
-
-// Unpack sets all fields except Service and Port, and reuses the slices of s.
-func (s *Spec) Unpack(d Details) {
-	c := record.Cutter(d)
-	s.Address = c.Text()
-
-	n := int(c.Uvarint())
-	s.Tags = slices.Grow(s.Tags[:0], n)
-	for range n {
-		s.Tags = append(s.Tags, c.Text())
-	}
-
-	n = int(c.Uvarint())
-	s.Meta = slices.Grow(s.Meta[:0], n)
-	for range n {
-		s.Meta = append(s.Meta, Pair{Key: c.Text(), Value: c.Text()})
-	}
-
-	var relations Relations
-	if c != "" {
-		relations = CutRelations(&c)
-	}
-	s.setRelations(&relations)
 }
