@@ -15,17 +15,24 @@ type Traits struct {
 	Addressed bool // it has an address or a port
 }
 
-func traitsOf(state lease.State, addressed bool, ties *lease.Relations) Traits {
-	return Traits{state, ties.Check.Critical, ties.Pinged, ties.Owner != "", ties.Contends, addressed}
+func traitsOf(state lease.State, addressed bool, relations *lease.Relations) Traits {
+	return Traits{
+		State:     state,
+		Critical:  relations.Check.Critical,
+		Pinged:    relations.Pinged,
+		Owned:     relations.Owner != "",
+		Contends:  relations.Contends,
+		Addressed: addressed,
+	}
 }
 
 // packedTraits returns the traits of a lease with these details, which may be empty.
-func packedTraits(d lease.Details, state lease.State, port uint16, hasTies bool) Traits {
-	var ties lease.Relations
-	if hasTies {
-		ties = d.Relations()
+func packedTraits(d lease.Details, state lease.State, port uint16, hasRelations bool) Traits {
+	var relations lease.Relations
+	if hasRelations {
+		relations = d.Relations()
 	}
-	return traitsOf(state, port != 0 || d.HasAddress(), &ties)
+	return traitsOf(state, port != 0 || d.HasAddress(), &relations)
 }
 
 // Outline is the part of a lease that a Change has.
@@ -60,7 +67,9 @@ type KeptEvent struct {
 // Time returns the cluster time and the wall time of the event.
 func (e KeptEvent) Time() (clusterMS uint64, wall int64) {
 	c := record.Cutter(e.record)
-	return c.Uvarint(), c.Varint()
+	clusterMS = c.Uvarint()
+	wall = c.Varint()
+	return clusterMS, wall
 }
 
 // Event returns the whole event.
@@ -72,33 +81,32 @@ func (e KeptEvent) Event() Event {
 // AppendKeptEvents appends the kept events after a revision until dst is at its capacity. kept is
 // false if an event after that revision is no longer kept.
 func (r *Reader) AppendKeptEvents(dst []KeptEvent, after uint64) (_ []KeptEvent, kept bool) {
-	g := &r.events
-	if after < g.dropped.revision {
+	log := &r.events
+	if after < log.dropped.revision {
 		return dst, false
 	}
-	for i := g.indexAfter(after); i < g.count && len(dst) < cap(dst); i++ {
-		dst = append(dst, KeptEvent{g.at(i).record, g.at(i).revision})
+
+	for i := log.indexAfter(after); i < log.count && len(dst) < cap(dst); i++ {
+		dst = append(dst, log.at(i).kept())
 	}
 	return dst, true
 }
 
-// Read overwrites ch with the event. Unlike eventRecord.decode, it does not allocate.
+// Read overwrites ch with the event. Unlike Event, it does not allocate.
 func (e KeptEvent) Read(ch *Change) {
 	c := record.Cutter(e.record)
-	c.Uvarint()
-	*ch = Change{Revision: e.Revision, At: c.Varint(), NS: c.Text(), ID: c.Text()}
-	kind, carried := EventType(c[0]), c[1]
-	var presence byte
-	if c = c[2:]; carried&eventPresence != 0 {
-		presence, c = c[0], c[1:]
-	}
-	if presence&presenceSeen != 0 {
-		c.Varint()
-	}
+	c.Uvarint() // cluster time
+	*ch = Change{Revision: e.Revision}
+	ch.At = c.Varint()
+	ch.NS = c.Text()
+	ch.ID = c.Text()
+	kind, carried, presence := cutFlags(&c)
+
 	if carried&eventLease != 0 {
 		outlineSpec(&c, &ch.After)
 		outlineLease(&c, ch, &ch.After)
 	}
+
 	if carried&eventSameSpec != 0 {
 		ch.Before = ch.After
 	} else if carried&eventBefore != 0 {
@@ -107,42 +115,52 @@ func (e KeptEvent) Read(ch *Change) {
 	if carried&eventBefore != 0 {
 		outlineLease(&c, ch, &ch.Before)
 	}
+
 	if carried&eventEnd != 0 {
-		c.Text() // the judge
-		c.Uvarint()
-		ch.Cause, ch.SilentMS = kind.cause(), c.Uvarint()
-		ch.Died = (&lease.EndRecord{Cause: ch.Cause, Failed: presence&presenceFailed != 0}).Died()
+		c.Text()    // leader
+		c.Uvarint() // term
+		ch.SilentMS = c.Uvarint()
+		ch.Cause = kind.cause()
+
+		end := lease.EndRecord{Cause: ch.Cause, Failed: presence&presenceFailed != 0}
+		ch.Died = end.Died()
 	}
 }
 
-// outlineSpec reads what AppendSpec wrote.
-func outlineSpec(c *record.Cutter, b *Outline) {
-	b.Service = c.Text()
-	address, port := c.Text(), c.Uvarint()
+// outlineSpec reads what lease.AppendSpec wrote.
+func outlineSpec(c *record.Cutter, o *Outline) {
+	o.Service = c.Text()
+	address := c.Text()
+	port := c.Uvarint()
 	for n := c.Uvarint(); n > 0; n-- {
-		c.Text()
+		c.Text() // a tag
 	}
 	for n := 2 * c.Uvarint(); n > 0; n-- {
-		c.Text()
+		c.Text() // a key or a value of the metadata
 	}
-	var ties lease.Relations
+
+	var relations lease.Relations
 	if port >= lease.PortWithRelations {
-		ties = lease.CutRelations(c)
+		relations = lease.CutRelations(c)
 	}
-	b.Traits = traitsOf(0, address != "" || port%lease.PortWithRelations != 0, &ties)
+
+	addressed := address != "" || port%lease.PortWithRelations != 0
+	o.Traits = traitsOf(0, addressed, &relations)
 }
 
-// outlineLease reads what Event.AppendLease wrote.
-func outlineLease(c *record.Cutter, ch *Change, b *Outline) {
-	b.State, *c = lease.State((*c)[0]&0xf), (*c)[1:]
-	c.Text()
-	b.Epoch, b.Revision = ch.Revision-c.Uvarint(), ch.Revision-c.Uvarint()
-	ch.Renewed = c.Uvarint() > 0
-	c.Uvarint() // the TTL, and the renewals that came and were missed
-	c.Uvarint()
-	c.Uvarint()
-	b.GrantedAt = ch.At - c.Varint()
-	c.Varint()
+// outlineLease reads what Event.appendLease wrote.
+func outlineLease(c *record.Cutter, ch *Change, o *Outline) {
+	o.State = lease.State((*c)[0] & 0xf)
+	*c = (*c)[1:]
+	c.Text() // HeldReason
+	o.Epoch = ch.Revision - c.Uvarint()
+	o.Revision = ch.Revision - c.Uvarint()
+	ch.Renewed = c.Uvarint() > 0 // Seq
+	c.Uvarint()                  // TTL
+	c.Uvarint()                  // Renewals
+	c.Uvarint()                  // Missed
+	o.GrantedAt = ch.At - c.Varint()
+	c.Varint() // RenewedAt
 }
 
 // KeptEnd refers to an end record. It may be used without the replica's lock.
@@ -157,22 +175,39 @@ func (e KeptEnd) Time() (clusterMS uint64, wall int64) { return e.record.ended, 
 // EndRecord returns the whole end record, which must not be changed.
 func (e KeptEnd) EndRecord() *lease.EndRecord { return &e.record.EndRecord }
 
-// Read overwrites ch with the end. An end record lacks the state of the lease, for which it gives
-// Alive. One from below FleetRules also lacks the time of the grant, which it estimates from three
-// heartbeats per TTL.
+// Read overwrites ch with the end. An end record lacks the state of the lease, so Read reports Alive.
 func (e KeptEnd) Read(ch *Change) {
-	c := &e.record.EndRecord
-	granted := c.At - int64(c.LastRenewalAgeMS)
-	if c.RenewedAt != 0 {
-		granted = c.RenewedAt
-	}
-	granted -= int64(min(c.LastSeq-c.Missed, 1<<30)) * int64(c.TTL/3)
-	if e.record.Granted != 0 {
-		granted = e.record.Granted
-	}
+	end := e.record
 	*ch = Change{
-		Revision: c.Revision, NS: c.NS, ID: c.ID, At: c.At,
-		Before: Outline{packedTraits(c.Details, lease.Alive, c.Port, c.Details != ""), c.Service, c.Epoch, c.Epoch, granted},
-		Cause:  c.Cause, Died: c.Died(), Renewed: c.LastSeq > 0, SilentMS: c.LastRenewalAgeMS,
+		Revision: end.Revision,
+		NS:       end.NS,
+		ID:       end.ID,
+		At:       end.At,
+		Before: Outline{
+			Traits:    packedTraits(end.Details, lease.Alive, end.Port, end.Details != ""),
+			Service:   end.Service,
+			Epoch:     end.Epoch,
+			Revision:  end.Epoch,
+			GrantedAt: end.grantedAt(),
+		},
+		Cause:    end.Cause,
+		Died:     end.Died(),
+		Renewed:  end.LastSeq > 0,
+		SilentMS: end.LastRenewalAgeMS,
 	}
+}
+
+// grantedAt returns the wall time of the grant. A record from below FleetRules lacks it, so the
+// result is then an estimate that assumes three heartbeats per TTL.
+func (e *End) grantedAt() int64 {
+	if e.Granted != 0 {
+		return e.Granted
+	}
+
+	renewed := e.At - int64(e.LastRenewalAgeMS)
+	if e.RenewedAt != 0 {
+		renewed = e.RenewedAt
+	}
+	renewals := int64(min(e.LastSeq-e.Missed, 1<<30))
+	return renewed - renewals*int64(e.TTL/3)
 }

@@ -7,33 +7,45 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// Bits of the optional byte that follows the Certificate in an end record.
+// Bits of the optional byte that follows the EndRecord in a stored End.
 const (
 	endDrained = 1 << iota
 	endPinned
 	endGranted // the time follows
 )
 
-func appendEnd(dst []byte, c *End) []byte {
-	dst = record.AppendString(append(dst, record.Version), c.Key)
-	dst = lease.AppendEndRecord(binary.AppendUvarint(dst, c.ended), &c.EndRecord)
-	if flags := record.Bit(c.Drained, endDrained) | record.Bit(c.pinned, endPinned) | record.Bit(c.Granted != 0, endGranted); flags != 0 {
+func appendEnd(dst []byte, end *End) []byte {
+	dst = append(dst, record.Version)
+	dst = record.AppendString(dst, end.Key)
+	dst = binary.AppendUvarint(dst, end.ended)
+	dst = lease.AppendEndRecord(dst, &end.EndRecord)
+
+	flags := record.Bit(end.Drained, endDrained) |
+		record.Bit(end.pinned, endPinned) |
+		record.Bit(end.Granted != 0, endGranted)
+	if flags != 0 {
 		dst = append(dst, flags)
 	}
-	if c.Granted != 0 {
-		dst = binary.AppendVarint(dst, c.Granted)
+	if end.Granted != 0 {
+		dst = binary.AppendVarint(dst, end.Granted)
 	}
 	return dst
 }
 
+// readEnd reads what appendEnd wrote after the version byte.
 func readEnd(r *record.Reader) *End {
-	c := &End{Key: r.Text(), ended: r.Uvarint(), EndRecord: lease.ReadEndRecord(r), stored: true}
+	end := &End{stored: true}
+	end.Key = r.Text()
+	end.ended = r.Uvarint()
+	end.EndRecord = lease.ReadEndRecord(r)
+
 	if r.Len() > 0 {
 		flags := r.Flags(endDrained | endPinned | endGranted)
-		c.Drained, c.pinned = flags&endDrained != 0, flags&endPinned != 0
+		end.Drained = flags&endDrained != 0
+		end.pinned = flags&endPinned != 0
 		if flags&endGranted != 0 {
-			c.Granted = r.Varint()
+			end.Granted = r.Varint()
 		}
 	}
-	return c
+	return end
 }

@@ -1,40 +1,46 @@
 package history
 
+// scanStep is how many end records or events one step of a scan reads.
+const scanStep = 1024
+
 // EndScan is an unfinished scan of the kept end records.
 type EndScan struct {
 	Filter *BlockFilter // nil for none
-	list   int          // index in certificates.lists
+	list   int          // index in endTable.lists
 	next   uint64       // epoch of the next record, 0 for the oldest
 	from   uint64       // its revision
 }
 
-// ScanEnds visits the next end records. If the record at which it stopped was forgotten, it skips
-// those that it has visited of that list.
-func (r *Reader) ScanEnds(sc *EndScan, visit func(c *End, isChild bool)) (more bool) {
-	c := r.ends.byEpoch[sc.next]
-	if c == nil {
-		c = r.ends.lists[sc.list].oldest
+// ScanEnds visits the next end records, and reports whether more follow. If the record at which it
+// stopped was forgotten, it starts the list over and skips the records that it has visited.
+func (r *Reader) ScanEnds(scan *EndScan, visit func(end *End, isChild bool)) (more bool) {
+	end := r.ends.byEpoch[scan.next]
+	if end == nil {
+		end = r.ends.lists[scan.list].oldest
 	}
+
 	var checked *endBlock
-	for left := scanStep; c != nil && left > 0; c, left = c.next, left-1 {
-		if b := c.block; b != checked && b.added == blockSize && sc.Filter != nil {
-			out, spent := sc.Filter.rulesOut(b, &b.summary)
-			if checked, left = b, left-spent; out {
-				c = b.last
+	for left := scanStep; end != nil && left > 0; end, left = end.next, left-1 {
+		if b := end.block; b != checked && b.added == blockSize && scan.Filter != nil {
+			out, spent := scan.Filter.rulesOut(b, &b.summary)
+			checked = b
+			left -= spent
+			if out {
+				end = b.last
 				continue
 			}
 		}
-		if c.Revision >= sc.from {
-			visit(c, sc.list == childEnds)
+
+		if end.Revision >= scan.from {
+			visit(end, scan.list == childEnds)
 		}
 	}
-	if c != nil {
-		sc.next, sc.from = c.Epoch, max(sc.from, c.Revision)
+
+	if end != nil {
+		scan.next = end.Epoch
+		scan.from = max(scan.from, end.Revision)
 		return true
 	}
-	*sc = EndScan{Filter: sc.Filter, list: sc.list + 1}
-	return sc.list < len(r.ends.lists)
+	*scan = EndScan{Filter: scan.Filter, list: scan.list + 1}
+	return scan.list < len(r.ends.lists)
 }
-
-// scanStep is how many end records or events one step of a scan reads.
-const scanStep = 1024

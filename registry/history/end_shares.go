@@ -1,7 +1,7 @@
 package history
 
 import (
-	binheap "container/heap"
+	"container/heap"
 	"strings"
 
 	"github.com/rollcall/rollcall/internal/lib/minheap"
@@ -21,9 +21,9 @@ const (
 	routineWithin = 64
 )
 
-// endShares divides a list of end records by namespace and service, to find the record that gives
-// way. It has no persisted state: its order depends only on the kept records, so a loaded replica
-// has the same.
+// endShares divides a list of end records by namespace and service, to find the record to drop
+// first. It has no persisted state: its order depends only on the kept records, so a loaded replica
+// has the same order.
 type endShares struct {
 	namespaces map[string]*endShare
 	heaviest   weightHeap // of *endShare
@@ -54,83 +54,98 @@ const visits = ":"
 
 // queueName returns the service of an end record, or visits for a device, a membership, a lease
 // whose id can be that of a contender, and a clean end without a service.
-func (c *End) queueName(ties *lease.Relations) string {
+func (e *End) queueName(relations *lease.Relations) string {
 	switch {
-	case ties.Owner != "", ties.IsChild() && !c.Details.IsInstance():
+	case relations.Owner != "", relations.IsChild() && !e.Details.IsInstance():
 		return visits
-	case c.Service == "" && (!c.Died() || !ties.Pinged && strings.Contains(c.ID, ":")):
+	case e.Service != "":
+		return e.Service
+	case !e.Died(), !relations.Pinged && strings.Contains(e.ID, ":"):
 		return visits
 	}
-	return c.Service
+	return ""
 }
 
 // victim returns the oldest record of the heaviest queue of the heaviest namespace. The list must
 // not be empty.
-func (e *endShares) victim() *End {
-	return e.heaviest[0].(*endShare).heaviest[0].(*endQueue).oldest
+func (s *endShares) victim() *End {
+	share := s.heaviest[0].(*endShare)
+	queue := share.heaviest[0].(*endQueue)
+	return queue.oldest
 }
 
 // add appends the newest record of the list to the queue of that name.
-func (e *endShares) add(c *End, name string) {
-	share := e.namespaces[c.NS]
+func (s *endShares) add(end *End, name string) {
+	share := s.namespaces[end.NS]
 	if share == nil {
-		share = &endShare{ns: c.NS, queues: make(map[string]*endQueue)}
-		e.namespaces[c.NS] = share
-		binheap.Push(&e.heaviest, share)
+		share = &endShare{ns: end.NS, queues: make(map[string]*endQueue)}
+		s.namespaces[end.NS] = share
+		heap.Push(&s.heaviest, share)
 	}
+
 	q := share.queues[name]
 	if q == nil {
-		q = &endQueue{share: share, name: name, oldest: c}
+		q = &endQueue{share: share, name: name, oldest: end}
 		share.queues[name] = q
-		binheap.Push(&share.heaviest, q)
+		heap.Push(&share.heaviest, q)
 	} else {
-		q.last.newer = c
+		q.last.newer = end
 	}
-	c.queue, c.older, q.last = q, q.last, c
-	e.reweigh(q, c, 1)
+
+	end.queue = q
+	end.older = q.last
+	q.last = end
+	s.reweigh(q, end, 1)
 }
 
-func (e *endShares) remove(c *End) {
-	q := c.queue
-	if c.older == nil {
-		q.oldest = c.newer
+func (s *endShares) remove(end *End) {
+	q := end.queue
+	if end.older == nil {
+		q.oldest = end.newer
 	} else {
-		c.older.newer = c.newer
+		end.older.newer = end.newer
 	}
-	if c.newer == nil {
-		q.last = c.older
+	if end.newer == nil {
+		q.last = end.older
 	} else {
-		c.newer.older = c.older
+		end.newer.older = end.older
 	}
-	c.queue, c.older, c.newer = nil, nil, nil
-	e.reweigh(q, c, -1)
+
+	end.queue = nil
+	end.older = nil
+	end.newer = nil
+	s.reweigh(q, end, -1)
 }
 
 // reweigh counts a record that a queue has gained (1) or lost (-1), and restores the order.
-func (e *endShares) reweigh(q *endQueue, c *End, more int) {
+func (s *endShares) reweigh(q *endQueue, end *End, delta int) {
 	share := q.share
 	share.weight -= q.weigh(routineAcross)
-	q.size += uint64(more * (endWeight + len(c.Details)))
-	if q.name != visits && c.Died() {
-		q.deaths += more
+	q.size += uint64(delta * (endWeight + len(end.Details)))
+	if q.name != visits && end.Died() {
+		q.deaths += delta
 	}
 	share.weight += q.weigh(routineAcross)
+
 	if q.oldest == nil {
-		binheap.Remove(&share.heaviest, q.index)
+		heap.Remove(&share.heaviest, q.index)
 		delete(share.queues, q.name)
 	} else {
-		q.weight, q.since = q.weigh(routineWithin), q.oldest.Revision
-		binheap.Fix(&share.heaviest, q.index)
+		q.weight = q.weigh(routineWithin)
+		q.since = q.oldest.Revision
+		heap.Fix(&share.heaviest, q.index)
 	}
+
 	if len(share.queues) == 0 {
-		binheap.Remove(&e.heaviest, share.index)
-		delete(e.namespaces, share.ns)
+		heap.Remove(&s.heaviest, share.index)
+		delete(s.namespaces, share.ns)
 	} else {
 		share.since = share.heaviest[0].ranking().since
-		binheap.Fix(&e.heaviest, share.index)
+		heap.Fix(&s.heaviest, share.index)
 	}
 }
 
+// weigh returns the size of the queue, multiplied by routine if it has no death.
 func (q *endQueue) weigh(routine uint64) uint64 {
 	if q.deaths > 0 {
 		return q.size

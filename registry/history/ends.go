@@ -9,12 +9,12 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// pingedEndMS is the least age up to which the certificates of pinged leases are kept, so
+// pingedEndMS is the least age up to which the end records of pinged leases are kept, so
 // that a monthly job is still missed at its next run. It is part of the rules.
 const pingedEndMS = 40 * 24 * 60 * 60 * 1000
 
-// The lists of certificates. Each has the whole limits of count and size, so that short-lived
-// children do not push out the others, and no other leases push out a dead job.
+// The lists of end records; EndLists is their number. Each has the whole limits of count and size,
+// so that short-lived children do not push out the others, and no other leases push out a dead job.
 const (
 	plainEnds = iota
 	childEnds
@@ -22,38 +22,37 @@ const (
 	EndLists
 )
 
-// maxDetailBytes limits the details in one list of certificates. It is part of the rules.
+// maxDetailBytes limits the details in one list of end records. It is part of the rules.
 const maxDetailBytes = 256 << 20
 
-// endOverhead is the weight of a certificate without its strings. It is part of the rules.
+// endOverhead is the weight of an end record without its strings. It is part of the rules.
 const endOverhead = 512
 
-// ForgetFloor is how many certificates, and how many events, one entry may forget in
-// addition to twice those that it makes. So a shorter retention takes effect in steps, none
-// of which takes long.
+// ForgetFloor is how many end records, and how many events, one entry may forget in addition to
+// twice the number that it adds. So lower limits take effect in steps, none of which takes long.
 const ForgetFloor = 1000
 
-// End is a kept Certificate, with the fields by which it is found and forgotten.
+// End is a kept EndRecord, with the fields by which it is found and forgotten.
 type End struct {
 	lease.EndRecord
 	Key     string // idempotency key of the ended epoch
 	ended   uint64 // cluster time
 	Granted int64  // wall time; 0 below FleetRules
-	Drained bool   // see Grant.Continues
+	Drained bool   // see registry.Grant.Continues
 	pinned  bool   // see end_declared.go
 
 	dirty  bool // the next Flush writes it
-	stored bool // the durable image has it
+	stored bool // the state DB has it
 
 	previous, next *End // in its list
 	block          *endBlock
-	earlier        uint64 // epoch of the id's previous certificate in its list, which may be forgotten
+	earlier        uint64 // epoch of the id's previous end record in its list, which may be forgotten
 
 	queue        *endQueue
 	older, newer *End // in its queue
 }
 
-// endBlock is a run of certificates in a list, which a Sieve can skip.
+// endBlock is a run of end records in a list, which a BlockFilter can skip.
 type endBlock struct {
 	summary
 	last  *End
@@ -66,16 +65,16 @@ type keyed struct {
 	key string
 }
 
-// endTable holds the kept end records, and keeps them in the digest and in the durable image.
+// endTable holds the kept end records, and keeps them in the digest and in the state DB.
 type endTable struct {
 	core         *core.State
-	leases       *lease.Reader // children need the end record of their parent, see endOrphan
+	leases       *lease.Reader // children need the end record of their parent, see State.endOrphan in package registry
 	unflushed    *unflushed
 	declarations Declarations
 
 	lists   [EndLists]endList
-	made    int // certificates added since old ones were last forgotten
-	removed int // certificates forgotten since the load
+	made    int // end records added since old ones were last forgotten
+	removed int // end records forgotten since the load
 	byEpoch map[uint64]*End
 	byKey   map[keyed]*End
 	pinned  map[core.Identity]*endList // the list that has the pinned record of an id
@@ -83,7 +82,7 @@ type endTable struct {
 	pinnedBytes int // the textSize of the pinned records
 }
 
-// endList is a list of certificates, oldest first.
+// endList is a list of end records, oldest first.
 type endList struct {
 	oldest, last *End
 	due          *End // the oldest that is not pinned
@@ -95,243 +94,277 @@ type endList struct {
 }
 
 func newEndTable(shared *core.State, leases *lease.Reader, unflushed *unflushed, declarations Declarations) *endTable {
-	k := &endTable{
-		core: shared, leases: leases, unflushed: unflushed, declarations: declarations,
-		byEpoch: make(map[uint64]*End), byKey: make(map[keyed]*End), pinned: make(map[core.Identity]*endList),
+	t := &endTable{
+		core:         shared,
+		leases:       leases,
+		unflushed:    unflushed,
+		declarations: declarations,
+		byEpoch:      make(map[uint64]*End),
+		byKey:        make(map[keyed]*End),
+		pinned:       make(map[core.Identity]*endList),
 	}
-	for i := range k.lists {
-		k.lists[i].newest = make(map[core.Identity]*End)
-		k.lists[i].shares.namespaces = make(map[string]*endShare)
+	for i := range t.lists {
+		t.lists[i].newest = make(map[core.Identity]*End)
+		t.lists[i].shares.namespaces = make(map[string]*endShare)
 	}
-	return k
+	return t
 }
 
-func (c *End) identity() core.Identity { return core.Identity{NS: c.NS, ID: c.ID} }
-func (c *End) keyed() keyed            { return keyed{c.identity(), c.Key} }
+func (e *End) identity() core.Identity { return core.Identity{NS: e.NS, ID: e.ID} }
+func (e *End) keyed() keyed            { return keyed{Identity: e.identity(), key: e.Key} }
 
 // textSize returns the length of the strings that a record shares with no other. It is part of the rules.
-func (c *End) textSize() int { return len(c.ID) + len(c.Key) + len(c.Details) + len(c.Reason) }
+func (e *End) textSize() int { return len(e.ID) + len(e.Key) + len(e.Details) + len(e.Reason) }
 
-// weight returns what counts towards Retention.EndBytes.
+// weight returns what counts towards Limits.EndBytes.
 func (l *endList) weight() uint64 { return uint64(l.count*endOverhead + l.textBytes) }
 
 // overLimit reports whether the list has too many records, or too large ones.
-func (l *endList) overLimit(keep *Limits) bool {
-	if keep.EndBytes != 0 && l.weight() > keep.EndBytes {
+func (l *endList) overLimit(limits *Limits) bool {
+	if limits.EndBytes != 0 && l.weight() > limits.EndBytes {
 		return true
 	}
-	return l.count > int(keep.EndMax) || l.detailBytes > maxDetailBytes
+	return l.count > int(limits.EndMax) || l.detailBytes > maxDetailBytes
 }
 
-func (c *End) digest() uint64 {
-	h := digest.MixString(digest.MixString(digest.MixString(c.Epoch, c.NS), c.ID), c.Service)
-	h = digest.MixString(digest.MixString(h, c.Leader), c.Key)
+func (e *End) digest() uint64 {
+	h := digest.MixString(e.Epoch, e.NS)
+	h = digest.MixString(h, e.ID)
+	h = digest.MixString(h, e.Service)
+	h = digest.MixString(h, e.Leader)
+	h = digest.MixString(h, e.Key)
 	for _, v := range [...]uint64{
-		c.Revision, uint64(c.At), uint64(c.Cause), c.Term, c.LastSeq, c.LastRenewalAgeMS,
-		uint64(c.TTL), c.OverdueMS, c.Missed, uint64(c.LeaderStallMS), c.ended,
+		e.Revision, uint64(e.At), uint64(e.Cause), e.Term, e.LastSeq, e.LastRenewalAgeMS,
+		uint64(e.TTL), e.OverdueMS, e.Missed, uint64(e.LeaderStallMS), e.ended,
 	} {
 		h = digest.Mix(h, v)
 	}
-	if c.RenewedAt != 0 {
-		h = digest.Mix(h, uint64(c.RenewedAt))
+
+	// A field that later rules have added counts only if it is set.
+	if e.RenewedAt != 0 {
+		h = digest.Mix(h, uint64(e.RenewedAt))
 	}
-	if c.EvictedBy != "" {
-		h = digest.MixString(h, c.EvictedBy)
+	if e.EvictedBy != "" {
+		h = digest.MixString(h, e.EvictedBy)
 	}
-	if c.Details != "" {
-		h = digest.Mix(digest.MixString(h, string(c.Details)), uint64(c.Port)<<1|uint64(record.Bit(c.WithParent, 1)))
+	if e.Details != "" {
+		h = digest.MixString(h, string(e.Details))
+		h = digest.Mix(h, uint64(e.Port)<<1|uint64(record.Bit(e.WithParent, 1)))
 	}
-	if c.Failed {
-		h = digest.MixString(h, c.Reason)
+	if e.Failed {
+		h = digest.MixString(h, e.Reason)
 	}
-	if c.Drained {
+	if e.Drained {
 		h = digest.Mix(h, 1)
 	}
-	if c.Granted != 0 {
-		h = digest.Mix(h, uint64(c.Granted))
+	if e.Granted != 0 {
+		h = digest.Mix(h, uint64(e.Granted))
 	}
-	if c.pinned {
+	if e.pinned {
 		h = digest.Mix(h, 2)
 	}
 	return h
 }
 
-// newest returns the newest certificate of an id, or nil.
-func (k *endTable) newest(ns, id string) (newest *End) {
-	for i := range k.lists {
-		if c := k.lists[i].newest[core.Identity{NS: ns, ID: id}]; c != nil && (newest == nil || c.Revision > newest.Revision) {
-			newest = c
+// newest returns the newest end record of an id, or nil.
+func (t *endTable) newest(ns, id string) (newest *End) {
+	for i := range t.lists {
+		end := t.lists[i].newest[core.Identity{NS: ns, ID: id}]
+		if end != nil && (newest == nil || end.Revision > newest.Revision) {
+			newest = end
 		}
 	}
 	return newest
 }
 
 // AddEnd keeps the end record of the lease that ended last.
-func (s *Store) AddEnd(c *End) {
-	c.ended = s.core.ClusterMS
-	s.ForgetPinned(c.identity())
-	s.ends.insert(c)
-	s.unflushed.endAdded(c)
+func (s *Store) AddEnd(end *End) {
+	end.ended = s.core.ClusterMS
+	s.ForgetPinned(end.identity())
+	s.ends.insert(end)
+	s.unflushed.endAdded(end)
 }
 
-// insert is add for a certificate that need not be flushed.
-func (k *endTable) insert(c *End) {
-	k.core.Sum += c.digest()
-	list, ties := &k.lists[plainEnds], c.Details.Relations()
-	if ties.IsChild() {
-		list = &k.lists[childEnds]
-	} else if ties.Pinged {
-		list = &k.lists[pingedEnds]
+// insert adds an end record to its list, the indexes and the digest. It does not mark it for a flush.
+func (t *endTable) insert(end *End) {
+	t.core.Sum += end.digest()
+
+	relations := end.Details.Relations()
+	list := &t.lists[plainEnds]
+	if relations.IsChild() {
+		list = &t.lists[childEnds]
+	} else if relations.Pinged {
+		list = &t.lists[pingedEnds]
 	}
-	if earlier := list.newest[c.identity()]; earlier != nil {
-		c.earlier = earlier.Epoch
+
+	if earlier := list.newest[end.identity()]; earlier != nil {
+		end.earlier = earlier.Epoch
 	}
 	if list.last == nil {
-		list.oldest = c
+		list.oldest = end
 	} else {
-		list.last.next = c
+		list.last.next = end
 	}
+
 	if list.last == nil || list.last.block.added == blockSize {
-		c.block = new(endBlock)
+		end.block = new(endBlock)
 	} else {
-		c.block = list.last.block
+		end.block = list.last.block
 	}
-	c.block.last = c
-	c.block.added++
-	c.previous, list.last = list.last, c
-	list.newest[c.identity()] = c
-	k.byEpoch[c.Epoch] = c
-	if c.pinned {
-		k.pinned[c.identity()] = list
-		k.pinnedBytes += c.textSize()
+	end.block.last = end
+	end.block.added++
+	end.previous = list.last
+	list.last = end
+
+	list.newest[end.identity()] = end
+	t.byEpoch[end.Epoch] = end
+
+	if end.pinned {
+		t.pinned[end.identity()] = list
+		t.pinnedBytes += end.textSize()
 		return
 	}
-	list.due = cmp.Or(list.due, c)
+
+	list.due = cmp.Or(list.due, end)
 	list.count++
-	list.detailBytes += len(c.Details)
-	list.textBytes += c.textSize()
-	list.shares.add(c, c.queueName(&ties))
-	k.made++
-	if c.Key != "" {
-		k.byKey[c.keyed()] = c
+	list.detailBytes += len(end.Details)
+	list.textBytes += end.textSize()
+	list.shares.add(end, end.queueName(&relations))
+	t.made++
+	if end.Key != "" {
+		t.byKey[end.keyed()] = end
 	}
 }
 
-// remove takes a certificate out of its list. It still leads to the next one.
-func (k *endTable) remove(list *endList, c *End) {
-	if c.previous == nil {
-		list.oldest = c.next
+// remove takes an end record out of its list. The record keeps its next pointer, for a Snapshot
+// that has stopped at it.
+func (t *endTable) remove(list *endList, end *End) {
+	if end.previous == nil {
+		list.oldest = end.next
 	} else {
-		c.previous.next = c.next
-		c.block.summary = summary{} // the rest of the block may stay for long, and needs less memory
+		end.previous.next = end.next
+		end.block.summary = summary{} // the rest of the block may stay for long, and needs less memory
 	}
-	if c.next == nil {
-		list.last = c.previous
+	if end.next == nil {
+		list.last = end.previous
 	} else {
-		c.next.previous = c.previous
+		end.next.previous = end.previous
 	}
-	if c.block.last == c {
-		c.block.last = c.previous
+	if end.block.last == end {
+		end.block.last = end.previous
 	}
-	c.previous, c.block = nil, nil
-	if list.newest[c.identity()] == c {
-		delete(list.newest, c.identity())
+	end.previous = nil
+	end.block = nil
+
+	if list.newest[end.identity()] == end {
+		delete(list.newest, end.identity())
 	}
-	delete(k.byEpoch, c.Epoch)
-	if c.pinned {
-		delete(k.pinned, c.identity())
-		k.pinnedBytes -= c.textSize()
+	delete(t.byEpoch, end.Epoch)
+
+	if end.pinned {
+		delete(t.pinned, end.identity())
+		t.pinnedBytes -= end.textSize()
 	} else {
-		k.uncount(list, c)
+		t.uncount(list, end)
 	}
 }
 
-// uncount takes a certificate out of the limits of its list, and frees its idempotency key.
-func (k *endTable) uncount(list *endList, c *End) {
-	for list.due != nil && (list.due == c || list.due.pinned) {
+// uncount takes an end record out of the limits of its list, and frees its idempotency key.
+func (t *endTable) uncount(list *endList, end *End) {
+	for list.due != nil && (list.due == end || list.due.pinned) {
 		list.due = list.due.next
 	}
-	list.shares.remove(c)
+
+	list.shares.remove(end)
 	list.count--
-	k.removed++
-	list.detailBytes -= len(c.Details)
-	list.textBytes -= c.textSize()
-	if c.Key != "" && k.byKey[c.keyed()] == c {
-		delete(k.byKey, c.keyed())
+	t.removed++
+	list.detailBytes -= len(end.Details)
+	list.textBytes -= end.textSize()
+
+	if end.Key != "" && t.byKey[end.keyed()] == end {
+		delete(t.byKey, end.keyed())
 	}
 }
 
-// forgetOld drops certificates that are too old, too many or too large, in bounded steps.
-// A step also drops the earlier certificates of its id.
-func (k *endTable) forgetOld(keep *Limits) {
-	for i := range k.lists {
-		list, age := &k.lists[i], keep.EndMS
+// forgetOld drops end records that are too old, too many or too large, in bounded steps.
+// A step also drops the earlier end records of its id.
+func (t *endTable) forgetOld(limits *Limits) {
+	for i := range t.lists {
+		list := &t.lists[i]
+		age := limits.EndMS
 		if i == pingedEnds {
 			age = max(age, pingedEndMS)
 		}
-		for steps := ForgetFloor + 2*k.made; steps > 0 && list.due != nil; steps-- {
+
+		for steps := ForgetFloor + 2*t.made; steps > 0 && list.due != nil; steps-- {
 			old := list.due
-			if k.core.ClusterMS-old.ended <= age {
-				if !list.overLimit(keep) {
+			if t.core.ClusterMS-old.ended <= age {
+				if !list.overLimit(limits) {
 					break
 				}
-				if k.core.Rules >= core.EndShareRules {
+				if t.core.Rules >= core.EndShareRules {
 					old = list.shares.victim()
 				}
 			}
-			if !k.forgetWithEarlier(list, old) {
+
+			if !t.forgetWithEarlier(list, old) {
 				break // skipping it could make it the newest end record of its id again
 			}
 			if i != pingedEnds {
-				k.forgetPingedBefore(old)
+				t.forgetPingedBefore(old)
 			}
 		}
 	}
-	k.made = 0
-	k.unflushed.dropForgotten()
+
+	t.made = 0
+	t.unflushed.dropForgotten()
 }
 
-// forgetWithEarlier drops c and the earlier certificates of its id in the list, so that none of
+// forgetWithEarlier drops a record and the earlier records of its id in the list, so that none of
 // them becomes the id's newest end again. If children still need one, it drops none and returns false.
-// It pins c instead if that is the newest end of a declared id.
-func (k *endTable) forgetWithEarlier(list *endList, c *End) bool {
-	for old := c; old != nil; old = k.before(old) {
-		if k.core.Rules >= core.OrphanRules && k.leases.HasChildren(old.Epoch) {
+// It pins the record instead if it is the newest end of a declared id.
+func (t *endTable) forgetWithEarlier(list *endList, end *End) bool {
+	for old := end; old != nil; old = t.before(old) {
+		if t.core.Rules >= core.OrphanRules && t.leases.HasChildren(old.Epoch) {
 			return false
 		}
 	}
-	if k.declarations.IsDeclared(c.NS, c.ID) && k.newest(c.NS, c.ID) == c {
-		k.pin(list, c)
-		c = k.before(c)
+
+	if t.declarations.IsDeclared(end.NS, end.ID) && t.newest(end.NS, end.ID) == end {
+		t.pin(list, end)
+		end = t.before(end)
 	}
-	for old := c; old != nil; old = k.before(old) {
-		k.forget(list, old)
+
+	for old := end; old != nil; old = t.before(old) {
+		t.forget(list, old)
 	}
 	return true
 }
 
-// before returns the previous certificate of c's id in its list, or nil.
-func (k *endTable) before(c *End) *End {
-	if c.earlier == 0 {
+// before returns the previous end record of the same id in the same list, or nil.
+func (t *endTable) before(end *End) *End {
+	if end.earlier == 0 {
 		return nil
 	}
-	return k.byEpoch[c.earlier]
+	return t.byEpoch[end.earlier]
 }
 
-// forgetPingedBefore drops the certificates of an id's pinged leases if c came after them all.
+// forgetPingedBefore drops the end records of an id's pinged leases if end came after them all.
 // Otherwise an old death of the job would become the id's newest end again.
-func (k *endTable) forgetPingedBefore(c *End) {
-	list := &k.lists[pingedEnds]
-	for old := list.newest[c.identity()]; old != nil && old.Revision < c.Revision; old = k.before(old) {
-		k.forget(list, old)
+func (t *endTable) forgetPingedBefore(end *End) {
+	list := &t.lists[pingedEnds]
+	for old := list.newest[end.identity()]; old != nil && old.Revision < end.Revision; old = t.before(old) {
+		t.forget(list, old)
 	}
 }
 
-func (k *endTable) forget(list *endList, c *End) {
-	k.remove(list, c)
-	k.core.Sum -= c.digest()
-	if c.stored {
-		k.unflushed.noteDeleted(record.KindEndRecord, c.Revision)
+// forget removes an end record from its list, the digest and the state DB.
+func (t *endTable) forget(list *endList, end *End) {
+	t.remove(list, end)
+	t.core.Sum -= end.digest()
+	if end.stored {
+		t.unflushed.noteDeleted(record.KindEndRecord, end.Revision)
 	}
-	c.dirty, c.stored = false, false
+	end.dirty = false
+	end.stored = false
 }

@@ -25,6 +25,7 @@ const (
 
 var eventNames = [...]string{"", "registered", "updated", "draining", "held", "released", "left", "expired", "evicted", "replaced"}
 
+// String returns the name of the type.
 func (t EventType) String() string { return core.NameOf(eventNames[:], t) }
 
 // ParseEventType returns the type of that name.
@@ -49,23 +50,30 @@ type Event struct {
 	OwnerFirst  bool  // Lease is a device, and its owner had none
 	OwnerLast   bool  // the device Before ended, and its owner has no other
 	OwnerStatus bool  // the owner of Lease has another status; of the events of such a change, one has this
-	LastSeen    int64 // with OwnerLast or OwnerStatus: Presence.LastSeen of that owner
+	LastSeen    int64 // with OwnerLast or OwnerStatus: presence.Presence.LastSeen of that owner
 }
 
-// Followed says how an event looks to followers, to whom an invisible owner is offline. came: the
-// owner of Lease is online now. went: the owner of Before is offline now. changed: the owner of Lease
-// stays online with another status.
+// Followed returns how an event looks to followers, to whom an invisible owner is offline:
+//   - came: the owner of Lease has come online.
+//   - went: the owner of Before has gone offline.
+//   - changed: the owner of Lease stays online with another status.
 func (ev *Event) Followed() (came, went, changed bool) {
-	is := (ev.OwnerFirst || ev.OwnerStatus) && ev.Lease.Spec.Person.Status != lease.StatusInvisible
-	was := (ev.OwnerLast || ev.OwnerStatus) && ev.Before.Spec.Person.Status != lease.StatusInvisible
-	if ev.OwnerStatus && is && was {
+	isVisible := (ev.OwnerFirst || ev.OwnerStatus) && ev.Lease.Spec.Person.Status != lease.StatusInvisible
+	wasVisible := (ev.OwnerLast || ev.OwnerStatus) && ev.Before.Spec.Person.Status != lease.StatusInvisible
+	if ev.OwnerStatus && isVisible && wasVisible {
 		return false, false, true
 	}
-	return is, was, false
+	return isVisible, wasVisible, false
 }
 
-func eventTypeOf(c lease.Cause) EventType {
-	return [...]EventType{lease.CauseExpired: EventExpired, lease.CauseLeft: EventLeft, lease.CauseEvicted: EventEvicted, lease.CauseReplaced: EventReplaced}[c]
+// eventTypeOf returns the type of the event that ends a lease with this cause.
+func eventTypeOf(cause lease.Cause) EventType {
+	return [...]EventType{
+		lease.CauseExpired:  EventExpired,
+		lease.CauseLeft:     EventLeft,
+		lease.CauseEvicted:  EventEvicted,
+		lease.CauseReplaced: EventReplaced,
+	}[cause]
 }
 
 // cause returns why the lease of an event of this type ended, 0 if it did not.

@@ -25,6 +25,8 @@ type loggedEvent struct {
 	penalty  penalty // of the id, after this event
 }
 
+func (e *loggedEvent) kept() KeptEvent { return KeptEvent{record: e.record, Revision: e.revision} }
+
 // eventBlock is one chunk of the log.
 type eventBlock struct {
 	summary
@@ -43,7 +45,7 @@ type eventLog struct {
 	flaps   int           // number of ids that flap after their newest event
 	hash    func(ns, id string) uint64
 	dropped dropped
-	stored  uint64 // the durable image has all kept events up to this revision
+	stored  uint64 // the state DB has all kept events up to this revision
 	made    int    // events added since old ones were last forgotten
 	added   uint64 // weight of these events
 
@@ -56,61 +58,62 @@ type dropped struct {
 	wall     int64
 }
 
-func (g *eventLog) init(hash func(ns, id string) uint64) {
-	g.hash = hash
-	g.newest.Hash = func(slot uint32) uint64 {
-		h := g.at(g.index(slot)).record.head()
+func (l *eventLog) init(hash func(ns, id string) uint64) {
+	l.hash = hash
+	l.newest.Hash = func(slot uint32) uint64 {
+		h := l.at(l.index(slot)).record.head()
 		return hash(h.ns, h.id)
 	}
 }
 
-func (g *eventLog) slot(index int) uint32 { return (g.first + uint32(index)) % eventSlots }
-func (g *eventLog) index(slot uint32) int { return int((slot - g.first) % eventSlots) }
+func (l *eventLog) slot(index int) uint32 { return (l.first + uint32(index)) % eventSlots }
+func (l *eventLog) index(slot uint32) int { return int((slot - l.first) % eventSlots) }
 
-func (g *eventLog) at(index int) *loggedEvent {
-	place := int(g.first%eventChunk) + index
-	return &g.chunks[place>>eventBits].events[place%eventChunk]
+func (l *eventLog) at(index int) *loggedEvent {
+	place := int(l.first%eventChunk) + index
+	return &l.chunks[place>>eventBits].events[place%eventChunk]
 }
 
 // indexAfter returns the index of the first event after a revision.
-func (g *eventLog) indexAfter(revision uint64) int {
-	return sort.Search(g.count, func(i int) bool { return g.at(i).revision > revision })
+func (l *eventLog) indexAfter(revision uint64) int {
+	return sort.Search(l.count, func(i int) bool { return l.at(i).revision > revision })
 }
 
 // newestOf returns the index of the newest event of an id, -1 for none.
-func (g *eventLog) newestOf(hash uint64, ns, id string) int {
-	slot, ok := g.newest.Find(hash, func(slot uint32) bool {
-		h := g.at(g.index(slot)).record.head()
+func (l *eventLog) newestOf(hash uint64, ns, id string) int {
+	slot, ok := l.newest.Find(hash, func(slot uint32) bool {
+		h := l.at(l.index(slot)).record.head()
 		return h.id == id && h.ns == ns
 	})
 	if !ok {
 		return -1
 	}
-	return g.index(slot)
+	return l.index(slot)
 }
 
 // newestBefore returns the index of the newest event of an id before a revision, or -1.
 // With revision 0 it is the newest event of all.
-func (g *eventLog) newestBefore(before uint64, ns, id string) int {
-	i := g.count
+func (l *eventLog) newestBefore(before uint64, ns, id string) int {
+	i := l.count
 	if before > 0 {
-		i = g.indexAfter(before - 1)
+		i = l.indexAfter(before - 1)
 	}
-	if i < g.count && g.at(i).revision == before {
-		if h := g.at(i).record.head(); h.id == id && h.ns == ns {
-			return g.previous(i) // the usual case: the next page of a history
+	if i < l.count && l.at(i).revision == before {
+		if h := l.at(i).record.head(); h.id == id && h.ns == ns {
+			return l.previous(i) // the usual case: the next page of a history
 		}
 	}
-	last := g.newestOf(g.hash(ns, id), ns, id)
+
+	last := l.newestOf(l.hash(ns, id), ns, id)
 	for last >= i && last >= 0 {
-		last = g.previous(last)
+		last = l.previous(last)
 	}
 	return last
 }
 
 // previous returns the index of the event of the same id before this one, -1 for none.
-func (g *eventLog) previous(index int) int {
-	back := int(g.at(index).back)
+func (l *eventLog) previous(index int) int {
+	back := int(l.at(index).back)
 	if back == 0 || back > index {
 		return -1
 	}
@@ -118,82 +121,94 @@ func (g *eventLog) previous(index int) int {
 }
 
 // add appends the newest event.
-func (g *eventLog) add(revision uint64, record eventRecord) {
-	h := record.head()
-	hash := g.hash(h.ns, h.id)
-	old, slot := g.newestOf(hash, h.ns, h.id), g.slot(g.count)
-	g.grow()
-	e := g.at(g.count - 1)
-	*e = loggedEvent{record: record, revision: revision}
-	g.stepsBack += g.stepBackTo(g.count - 1)
-	var penalty penalty
+func (l *eventLog) add(revision uint64, encoded eventRecord) {
+	h := encoded.head()
+	hash := l.hash(h.ns, h.id)
+	old := l.newestOf(hash, h.ns, h.id)
+	slot := l.slot(l.count)
+
+	l.grow()
+	e := l.at(l.count - 1)
+	*e = loggedEvent{record: encoded, revision: revision}
+	l.stepsBack += l.stepBackTo(l.count - 1)
+
+	// The event becomes the newest of its id, and inherits what is left of the id's penalty.
+	var inherited penalty
 	if old >= 0 {
-		before := g.at(old)
-		e.back = uint32(g.count - 1 - old)
-		penalty = before.penalty.decayed(h.cluster - before.record.head().cluster)
-		g.flaps -= before.penalty.flapCount()
-		g.newest.Swap(hash, g.slot(old), slot)
+		before := l.at(old)
+		e.back = uint32(l.count - 1 - old)
+		inherited = before.penalty.decayed(h.cluster - before.record.head().cluster)
+		l.flaps -= before.penalty.flapCount()
+		l.newest.Swap(hash, l.slot(old), slot)
 	} else {
-		g.newest.Insert(hash, slot)
+		l.newest.Insert(hash, slot)
 	}
+
 	switch {
 	case h.calm:
-		e.penalty = penalty
+		e.penalty = inherited
 	case h.failed: // a crash counts as much as an expiry
-		e.penalty = penalty.afterEvent(EventExpired)
+		e.penalty = inherited.afterEvent(EventExpired)
 	default:
-		e.penalty = penalty.afterEvent(h.kind)
+		e.penalty = inherited.afterEvent(h.kind)
 	}
-	g.flaps += e.penalty.flapCount()
-	g.bytes += record.weight()
-	g.made++
-	g.added += record.weight()
+	l.flaps += e.penalty.flapCount()
+
+	l.bytes += encoded.weight()
+	l.made++
+	l.added += encoded.weight()
 }
 
 // stepBackTo returns 1 for an event with an earlier wall time than the event before
 // it, if that is kept, else 0.
-func (g *eventLog) stepBackTo(index int) int {
-	if index > 0 && index < g.count && g.at(index).record.head().wall < g.at(index-1).record.head().wall {
+func (l *eventLog) stepBackTo(index int) int {
+	if index <= 0 || index >= l.count {
+		return 0
+	}
+	if l.at(index).record.head().wall < l.at(index-1).record.head().wall {
 		return 1
 	}
 	return 0
 }
 
-// grow makes room for one more event.
-func (g *eventLog) grow() {
-	if place := int(g.first%eventChunk) + g.count; place>>eventBits == len(g.chunks) {
-		g.chunks = append(g.chunks, new(eventBlock))
+// grow extends the log by one empty event.
+func (l *eventLog) grow() {
+	if place := int(l.first%eventChunk) + l.count; place>>eventBits == len(l.chunks) {
+		l.chunks = append(l.chunks, new(eventBlock))
 	}
-	g.count++
+	l.count++
 }
 
 // forgetOldest forgets the oldest event.
-func (g *eventLog) forgetOldest() {
-	e := g.at(0)
+func (l *eventLog) forgetOldest() {
+	e := l.at(0)
 	h := e.record.head()
-	hash := g.hash(h.ns, h.id)
-	if _, newest := g.newest.Find(hash, func(slot uint32) bool { return slot == g.first }); newest {
-		g.newest.Remove(hash, g.first)
-		g.flaps -= e.penalty.flapCount()
+	hash := l.hash(h.ns, h.id)
+	if _, newest := l.newest.Find(hash, func(slot uint32) bool { return slot == l.first }); newest {
+		l.newest.Remove(hash, l.first)
+		l.flaps -= e.penalty.flapCount()
 	}
-	g.stepsBack -= g.stepBackTo(1)
-	g.dropped = dropped{e.revision, h.wall}
-	g.bytes -= e.record.weight()
+
+	l.stepsBack -= l.stepBackTo(1)
+	l.dropped = dropped{revision: e.revision, wall: h.wall}
+	l.bytes -= e.record.weight()
+
 	*e = loggedEvent{}
-	g.first, g.count = g.slot(1), g.count-1
-	if g.first%eventChunk == 0 {
-		g.chunks[0] = nil
-		g.chunks = g.chunks[1:]
+	l.first = l.slot(1)
+	l.count--
+	if l.first%eventChunk == 0 {
+		l.chunks[0] = nil
+		l.chunks = l.chunks[1:]
 	}
 }
 
-// overLimit tells whether the oldest event exceeds a limit and has to go.
-func (g *eventLog) overLimit(limits *Limits, clusterMS uint64) bool {
-	return g.isTooLarge(limits) || clusterMS-g.at(0).record.head().cluster > limits.EventMS
+// overLimit reports whether the oldest event exceeds a limit and has to go.
+func (l *eventLog) overLimit(limits *Limits, clusterMS uint64) bool {
+	return l.isTooLarge(limits) || clusterMS-l.at(0).record.head().cluster > limits.EventMS
 }
 
-func (g *eventLog) isTooLarge(limits *Limits) bool {
-	return g.count > int(min(limits.EventMax, eventSlots/2)) || g.bytes > limits.EventBytes
+func (l *eventLog) isTooLarge(limits *Limits) bool {
+	return l.count > int(min(limits.EventMax, eventSlots/2)) || l.bytes > limits.EventBytes
 }
 
 // AddEvent adds an event to the log.
@@ -209,19 +224,25 @@ func (s *Store) AddEvent(ev *Event) {
 // bytes. One entry drops only so many that it takes little time, but at least twice the
 // number and the bytes of the events that it added, so that the log gets within its limits.
 func (s *Store) forgetEvents() {
-	g, limits := &s.events, &s.limits
-	floor := g.bytes - min(g.bytes, 2*g.added)
-	for steps := ForgetFloor + 2*g.made; g.count > 0 && (steps > 0 || g.bytes > floor) && g.overLimit(limits, s.core.ClusterMS); steps-- {
+	log := &s.events
+	floor := log.bytes - min(log.bytes, 2*log.added)
+	for steps := ForgetFloor + 2*log.made; steps > 0 || log.bytes > floor; steps-- {
+		if log.count == 0 || !log.overLimit(&s.limits, s.core.ClusterMS) {
+			break
+		}
 		s.forgetOldestEvent()
 	}
-	g.made, g.added = 0, 0
+
+	log.made = 0
+	log.added = 0
 }
 
-// forgetOldestEvent removes the oldest event from the log, the digest and the persisted state.
+// forgetOldestEvent removes the oldest event from the log, the digest and the state DB.
 func (s *Store) forgetOldestEvent() {
 	old := *s.events.at(0)
 	s.events.forgetOldest()
 	s.core.Sum -= digestEvent(old.revision, old.record)
+
 	if old.revision <= s.events.stored {
 		s.unflushed.noteDeleted(record.KindEvent, old.revision)
 	} else {
@@ -229,16 +250,19 @@ func (s *Store) forgetOldestEvent() {
 	}
 }
 
-func digestEvent(revision uint64, record eventRecord) uint64 {
-	return digest.MixString(digest.Mix(revision, digest.SeedA), string(record))
+func digestEvent(revision uint64, encoded eventRecord) uint64 {
+	return digest.MixString(digest.Mix(revision, digest.SeedA), string(encoded))
 }
 
 // ForgetAllEvents empties the event log, which then begins after the current revision.
 func (s *Store) ForgetAllEvents() {
-	g := &s.events
-	for g.count > 0 {
+	log := &s.events
+	for log.count > 0 {
 		s.forgetOldestEvent()
 	}
-	g.dropped, g.stored = dropped{s.core.Revision, s.core.Wall}, s.core.Revision
-	g.made, g.added = 0, 0
+
+	log.dropped = dropped{revision: s.core.Revision, wall: s.core.Wall}
+	log.stored = s.core.Revision
+	log.made = 0
+	log.added = 0
 }

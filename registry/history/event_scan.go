@@ -35,7 +35,10 @@ type EventSelection struct {
 }
 
 func (q *EventSelection) selectsPlace(ns, id string, at int64) bool {
-	return ns == q.NS && q.Since <= at && at <= q.Until && (q.ID == "" || id == q.ID)
+	if ns != q.NS || at < q.Since || at > q.Until {
+		return false
+	}
+	return q.ID == "" || id == q.ID
 }
 
 func (q *EventSelection) selectsService(service string) bool {
@@ -43,22 +46,37 @@ func (q *EventSelection) selectsService(service string) bool {
 }
 
 func (q *EventSelection) selectsType(t EventType) bool {
-	return slices.Contains(q.Types, t) || len(q.Types) == 0 && !q.Died && !q.Critical
+	if len(q.Types) == 0 {
+		return !q.Died && !q.Critical
+	}
+	return slices.Contains(q.Types, t)
 }
 
-func (q *EventSelection) selects(e *Event) bool {
-	critical := func(l *lease.Lease) bool { return l != nil && l.Spec.Check.Critical }
-	return q.selectsPlace(e.NS, e.ID, e.At) && q.selectsService(e.Service) &&
-		(q.selectsType(e.Type) || q.Died && e.EndRecord != nil && e.EndRecord.Died() ||
-			q.Critical && critical(e.Lease) && (e.EndRecord != nil || !critical(e.Before)))
+func (q *EventSelection) selects(ev *Event) bool {
+	switch {
+	case !q.selectsPlace(ev.NS, ev.ID, ev.At), !q.selectsService(ev.Service):
+		return false
+	case q.selectsType(ev.Type):
+		return true
+	case q.Died && ev.EndRecord != nil && ev.EndRecord.Died():
+		return true
+	}
+	return q.Critical && ev.becameCritical()
+}
+
+// becameCritical reports whether the lease is critical after the event, and was not or is a new one.
+func (ev *Event) becameCritical() bool {
+	isCritical := func(l *lease.Lease) bool { return l != nil && l.Spec.Check.Critical }
+	return isCritical(ev.Lease) && (ev.EndRecord != nil || !isCritical(ev.Before))
 }
 
 func (q *EventSelection) newFilter() *BlockFilter {
-	sv := NewBlockFilter(Interest{NS: q.NS})
-	sv.RequireIfSet(byID, q.ID)
+	f := NewBlockFilter(Interest{NS: q.NS})
+	f.RequireIfSet(byID, q.ID)
 	if q.Service != nil {
-		sv.Require(lease.ByService, *q.Service)
+		f.Require(lease.ByService, *q.Service)
 	}
+
 	var types []string
 	for _, t := range q.Types {
 		types = append(types, t.String())
@@ -69,8 +87,8 @@ func (q *EventSelection) newFilter() *BlockFilter {
 	if q.Critical {
 		types = append(types, typeCritical)
 	}
-	sv.Require(byType, types...)
-	return sv
+	f.Require(byType, types...)
+	return f
 }
 
 // EventScan is an unfinished search for the newest selected events before a revision. Beyond the
@@ -87,89 +105,110 @@ type EventScan struct {
 }
 
 // ScanEvents does one step of a scan, and reports whether another step follows.
-func (r *Reader) ScanEvents(sc *EventScan) (more bool) {
-	if sc.logDone {
-		return r.ScanEnds(&sc.ends, sc.visitEnd)
+func (r *Reader) ScanEvents(scan *EventScan) (more bool) {
+	if scan.logDone {
+		return r.ScanEnds(&scan.ends, scan.visitEnd)
 	}
-	if sc.ends.Filter == nil {
-		sc.ends.Filter = sc.newFilter()
+	if scan.ends.Filter == nil {
+		scan.ends.Filter = scan.newFilter()
 	}
-	g := &r.events
-	sc.Before = cmp.Or(sc.Before, r.core.Revision+1)
-	from, tooOld := g.indexAfter(sc.Before-1)-1, -1
-	if g.stepsBack == 0 {
-		from = min(from, g.lastAt(sc.Until))
-		tooOld = sort.Search(from+1, func(i int) bool { return g.at(i).record.head().wall >= sc.Since }) - 1
+
+	log := &r.events
+	scan.Before = cmp.Or(scan.Before, r.core.Revision+1)
+	from := log.indexAfter(scan.Before-1) - 1
+	tooOld := -1
+	if log.stepsBack == 0 { // the wall times are in order
+		from = min(from, log.lastAt(scan.Until))
+		tooOld = sort.Search(from+1, func(i int) bool { return log.at(i).record.head().wall >= scan.Since }) - 1
 	}
+
 	left := scanStep
-	next := g.visitFiltered(sc.ends.Filter, from, tooOld, scanStep, func(i int) bool {
-		if ev := g.event(i); sc.selects(&ev) {
-			sc.events = append(sc.events, ev)
+	next := log.visitFiltered(scan.ends.Filter, from, tooOld, scanStep, func(i int) bool {
+		if ev := log.event(i); scan.selects(&ev) {
+			scan.events = append(scan.events, ev)
 		}
 		left -= decodeWeight
-		return left > 0 && len(sc.events) != sc.Limit
+		return left > 0 && len(scan.events) != scan.Limit
 	})
-	if next+1 < g.count {
-		sc.Before = min(sc.Before, g.at(next+1).revision)
+	if next+1 < log.count {
+		scan.Before = min(scan.Before, log.at(next+1).revision)
 	}
-	if len(sc.events) == sc.Limit {
+
+	if len(scan.events) == scan.Limit {
 		return false
 	}
-	sc.logDone = next == tooOld
-	return !sc.logDone || tooOld < 0 && r.LastDropped() != 0
+	scan.logDone = next == tooOld
+	needsEnds := tooOld < 0 && r.LastDropped() != 0 // dropped events may be in the selected time
+	return !scan.logDone || needsEnds
 }
 
-func (sc *EventScan) visitEnd(c *End, _ bool) {
-	if c.Revision >= sc.Before || !sc.selectsPlace(c.NS, c.ID, c.At) || !sc.selectsService(c.Service) {
+func (scan *EventScan) visitEnd(end *End, _ bool) {
+	if end.Revision >= scan.Before || !scan.selectsPlace(end.NS, end.ID, end.At) || !scan.selectsService(end.Service) {
 		return
 	}
-	if sc.selectsType(eventTypeOf(c.Cause)) || sc.Died && c.Died() {
-		if sc.older = append(sc.older, &c.EndRecord); len(sc.older) == 2*sc.Limit {
-			sc.trimOlder()
+
+	if scan.selectsType(eventTypeOf(end.Cause)) || scan.Died && end.Died() {
+		scan.older = append(scan.older, &end.EndRecord)
+		if len(scan.older) == 2*scan.Limit {
+			scan.trimOlder()
 		}
 	}
 }
 
 // trimOlder sorts the end records, the oldest first, and keeps as many of the newest as fit.
-func (sc *EventScan) trimOlder() {
-	slices.SortFunc(sc.older, func(a, b *lease.EndRecord) int { return cmp.Compare(a.Revision, b.Revision) })
-	sc.older = slices.Delete(sc.older, 0, max(0, len(sc.older)+len(sc.events)-sc.Limit))
+func (scan *EventScan) trimOlder() {
+	slices.SortFunc(scan.older, func(a, b *lease.EndRecord) int { return cmp.Compare(a.Revision, b.Revision) })
+	excess := max(0, len(scan.older)+len(scan.events)-scan.Limit)
+	scan.older = slices.Delete(scan.older, 0, excess)
 }
 
 // Events returns the result of a finished scan, the newest first. An event that was made from an
 // end record has neither Lease nor Before.
-func (sc *EventScan) Events() []Event {
-	sc.trimOlder()
-	events := sc.events
-	for _, c := range slices.Backward(sc.older) {
-		events = append(events, eventOf(c))
+func (scan *EventScan) Events() []Event {
+	scan.trimOlder()
+	events := scan.events
+	for _, end := range slices.Backward(scan.older) {
+		events = append(events, eventOf(end))
 	}
 	return events
 }
 
-// EarlierEnds continues the History of an id with events that are made from its end records, as far as
-// their own events were dropped. They have neither Lease nor Before.
+// EarlierEnds continues EventsOf beyond the event log. It makes events from the end records of the id
+// whose own events were dropped. These events have neither Lease nor Before.
 func (r *Reader) EarlierEnds(ns, id string, before uint64, limit int) (events []Event) {
-	k, newest := r.ends, r.events.dropped.revision
+	newest := r.events.dropped.revision
 	if before > 0 {
 		newest = min(newest, before-1)
 	}
-	for i := range k.lists {
+
+	for i := range r.ends.lists {
 		full := len(events) + limit
-		for c := k.lists[i].newest[core.Identity{NS: ns, ID: id}]; c != nil && len(events) < full; c = k.before(c) {
-			if c.Revision <= newest {
-				events = append(events, eventOf(&c.EndRecord))
+		end := r.ends.lists[i].newest[core.Identity{NS: ns, ID: id}]
+		for ; end != nil && len(events) < full; end = r.ends.before(end) {
+			if end.Revision <= newest {
+				events = append(events, eventOf(&end.EndRecord))
 			}
 		}
 	}
+
 	slices.SortFunc(events, func(a, b Event) int { return cmp.Compare(b.Revision, a.Revision) })
 	return events[:min(len(events), max(0, limit))]
 }
 
-func eventOf(c *lease.EndRecord) Event {
-	e := Event{Revision: c.Revision, Type: eventTypeOf(c.Cause), NS: c.NS, ID: c.ID, Service: c.Service, Epoch: c.Epoch, At: c.At, EndRecord: c}
-	if c.Cause == lease.CauseReplaced {
-		e.Epoch = c.Revision // of the lease that took over
+// eventOf makes an event from an end record.
+func eventOf(end *lease.EndRecord) Event {
+	ev := Event{
+		Revision:  end.Revision,
+		Type:      eventTypeOf(end.Cause),
+		NS:        end.NS,
+		ID:        end.ID,
+		Service:   end.Service,
+		Epoch:     end.Epoch,
+		At:        end.At,
+		EndRecord: end,
 	}
-	return e
+	if end.Cause == lease.CauseReplaced {
+		ev.Epoch = end.Revision // of the lease that took over
+	}
+	return ev
 }

@@ -29,14 +29,16 @@ var roots = [...]uint64{46341, 55109, 60097, 62757, 64132, 64830, 65182, 65359}
 func (p penalty) decayed(ms uint64) penalty {
 	halves := min(ms/pointsHalfMS, 63)
 	points := uint64(p.points) << 16 >> halves
+
 	fraction := ms % pointsHalfMS << len(roots) / pointsHalfMS
 	for i, root := range roots {
 		if fraction>>(len(roots)-1-i)&1 != 0 {
 			points = points * root >> 16
 		}
 	}
+
 	left := uint16(points >> 16)
-	return penalty{left, p.flapping && left >= flapsUntil}
+	return penalty{points: left, flapping: p.flapping && left >= flapsUntil}
 }
 
 // afterEvent returns the penalty after an event of that type.
@@ -49,6 +51,7 @@ func (p penalty) afterEvent(kind EventType) penalty {
 	case EventLeft:
 		p.points += pointsLeft
 	}
+
 	p.points = min(p.points, pointsMax)
 	p.flapping = p.flapping || p.points >= flapsFrom
 	return p
@@ -62,16 +65,18 @@ func (p penalty) flapCount() int {
 	return 0
 }
 
-// Flapping tells whether the leases of an id ended too often of late, as of a cluster
+// Flapping reports whether the leases of an id ended too often recently, as of a cluster
 // time. It is a hint: a node that was restarted knows the kept events only.
 func (r *Reader) Flapping(ns, id string, now uint64) bool {
 	if !r.AnyFlaps() {
 		return false
 	}
+
 	i := r.events.newestOf(r.leases.HashID(ns, id), ns, id)
 	if i < 0 {
 		return false
 	}
+
 	e := r.events.at(i)
 	at := e.record.head().cluster
 	return e.penalty.decayed(now - min(now, at)).flapping

@@ -2,7 +2,7 @@ package history
 
 import "cmp"
 
-// Limits limits which end records and events are kept. Ages are in cluster time. A field that
+// Limits determines which end records and events are kept. Ages are in cluster time. A field that
 // is 0 takes the default, which stands beside it.
 type Limits struct {
 	EndMS      uint64 // age of an end record; 24 h
@@ -21,7 +21,7 @@ const (
 	defaultEventBytes = 64 << 20
 )
 
-// WithDefaults returns l with the defaults in place.
+// WithDefaults returns l with the default in each field that is 0.
 func (l Limits) WithDefaults() Limits {
 	l.EndMS = cmp.Or(l.EndMS, defaultAgeMS)
 	l.EndMax = cmp.Or(l.EndMax, defaultCount)
@@ -34,7 +34,8 @@ func (l Limits) WithDefaults() Limits {
 // SetLimits sets the limits. Records that exceed them are dropped in the following entries.
 func (s *Store) SetLimits(l Limits) { s.limits = l.WithDefaults() }
 
-// ExceedsLimits reports whether a list exceeds its limit of number or size. Each entry trims only a part.
+// ExceedsLimits reports whether a list exceeds its limit of number or size. That can last for
+// some entries, because each drops only a part.
 func (r *Reader) ExceedsLimits() bool {
 	for i := range r.ends.lists {
 		if r.ends.lists[i].overLimit(&r.limits) {

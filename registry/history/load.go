@@ -16,7 +16,7 @@ type loading struct {
 	eventCount uint64 // how many events there must be
 }
 
-// LoadMeta reads what AppendMeta has appended.
+// LoadMeta reads what AppendMeta wrote.
 func (s *Store) LoadMeta(r *record.Reader) {
 	s.loading.eventCount = r.Uvarint()
 	s.events.dropped.revision = r.Uvarint()
@@ -25,18 +25,20 @@ func (s *Store) LoadMeta(r *record.Reader) {
 
 // LoadEnd adds the end record of a revision. r is past the version byte. It is in no list before Loaded.
 func (s *Store) LoadEnd(revision uint64, r record.Reader) error {
-	c := readEnd(&r)
+	end := readEnd(&r)
 	if err := r.Err(); err != nil {
 		return err
 	}
+
 	switch revision {
-	case c.Revision:
-	case c.Epoch:
-		return fmt.Errorf("end record of epoch %d has the key format of an older, unsupported build: %w", c.Epoch, record.ErrInconsistent)
+	case end.Revision:
+	case end.Epoch:
+		return fmt.Errorf("end record of epoch %d has the key format of an older, unsupported build: %w", end.Epoch, record.ErrInconsistent)
 	default:
-		return fmt.Errorf("end record of epoch %d: %w", c.Epoch, record.ErrInconsistent)
+		return fmt.Errorf("end record of epoch %d: %w", end.Epoch, record.ErrInconsistent)
 	}
-	s.loading.ends = append(s.loading.ends, c)
+
+	s.loading.ends = append(s.loading.ends, end)
 	return nil
 }
 
@@ -58,48 +60,65 @@ func (s *Store) Loaded() error {
 	if err := s.ends.loaded(s.loading.ends); err != nil {
 		return err
 	}
-	if err := s.settleEvents(); err != nil {
+	if err := s.insertLoadedEvents(); err != nil {
 		return err
 	}
 	s.loading = loading{}
 	return nil
 }
 
-// loaded ends a load. Call it after lease.Table.Loaded.
-func (k *endTable) loaded(list []*End) error {
+// loaded checks the loaded end records and inserts them in order. Call it after lease.Table.Loaded.
+func (t *endTable) loaded(list []*End) error {
 	slices.SortFunc(list, func(a, b *End) int { return cmp.Compare(a.Revision, b.Revision) })
-	for i, c := range list {
-		_, alive := k.leases.FindEpoch(c.Epoch)
-		if alive || c.Revision > k.core.Revision || c.ended > k.core.ClusterMS || i > 0 && list[i-1].Revision == c.Revision {
-			return fmt.Errorf("end record of epoch %d: %w", c.Epoch, record.ErrInconsistent)
+	for i, end := range list {
+		_, alive := t.leases.FindEpoch(end.Epoch)
+		isAhead := end.Revision > t.core.Revision || end.ended > t.core.ClusterMS
+		isDuplicate := i > 0 && list[i-1].Revision == end.Revision
+		if alive || isAhead || isDuplicate {
+			return fmt.Errorf("end record of epoch %d: %w", end.Epoch, record.ErrInconsistent)
 		}
-		k.insert(c)
+		t.insert(end)
 	}
-	k.made = 0
+
+	t.made = 0
 	return nil
 }
 
-// settleEvents puts the loaded events into the event log, in order, and checks them.
-func (s *Store) settleEvents() error {
-	g, list := &s.events, s.loading.events
+// insertLoadedEvents puts the loaded events into the event log, in order, and checks them.
+func (s *Store) insertLoadedEvents() error {
+	log := &s.events
+	list := s.loading.events
 	slices.SortFunc(list, func(a, b loggedEvent) int { return cmp.Compare(a.revision, b.revision) })
-	if uint64(len(list)) != s.loading.eventCount || g.dropped.revision > s.core.Revision {
+	if uint64(len(list)) != s.loading.eventCount || log.dropped.revision > s.core.Revision {
 		return fmt.Errorf("found %d events, expected %d: %w", len(list), s.loading.eventCount, record.ErrInconsistent)
 	}
-	g.newest.Reserve(len(list))
-	last, cluster, wall := g.dropped.revision, uint64(0), g.dropped.wall
+
+	log.newest.Reserve(len(list))
+	wallMustRise := s.core.Rules < core.ClockStepRules
+	last := log.dropped.revision
+	cluster := uint64(0)
+	wall := log.dropped.wall
 	for _, e := range list {
 		h := e.record.head()
-		if e.revision <= last || h.cluster < cluster || h.wall < wall && s.core.Rules < core.ClockStepRules {
+		isOutOfOrder := e.revision <= last || h.cluster < cluster
+		if isOutOfOrder || wallMustRise && h.wall < wall {
 			return fmt.Errorf("event of revision %d: %w", e.revision, record.ErrInconsistent)
 		}
-		last, cluster, wall = e.revision, h.cluster, h.wall
-		g.add(e.revision, e.record)
+		last = e.revision
+		cluster = h.cluster
+		wall = h.wall
+
+		log.add(e.revision, e.record)
 		s.core.Sum += digestEvent(e.revision, e.record)
 	}
-	if last > s.core.Revision || cluster > s.core.ClusterMS || wall > s.core.Wall && s.core.Rules < core.ClockStepRules {
+
+	isAhead := last > s.core.Revision || cluster > s.core.ClusterMS
+	if isAhead || wallMustRise && wall > s.core.Wall {
 		return fmt.Errorf("events up to revision %d: %w", last, record.ErrInconsistent)
 	}
-	g.made, g.added, g.stored = 0, 0, s.core.Revision
+
+	log.made = 0
+	log.added = 0
+	log.stored = s.core.Revision
 	return nil
 }

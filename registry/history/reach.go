@@ -6,17 +6,18 @@ type Reach struct {
 	ByBudget bool   // it fills a limit that the leader has lowered to fit the voters
 }
 
-// Fills reports whether a size has reached a limit of the budget, which moves with the rest of the state.
-// So half of it counts. The limit 0 is none.
+// Fills reports whether a size has reached a limit of the budget. Such a limit moves with the rest of
+// the state, so half of it counts as reached. A limit of 0 means no limit.
 func Fills(size, limit uint64) bool { return limit != 0 && size >= limit-limit/2 }
 
-// reach returns the shortest reach of the lists that are full, or else the longest of all. Pinned records do not count.
-func (k *endTable) reach(now uint64, kept, configured *Limits) Reach {
+// reach returns the shortest reach of the lists that are full, or else the longest of all.
+// Pinned records do not count.
+func (t *endTable) reach(now uint64, kept, configured *Limits) Reach {
 	var reach Reach
 	anyFull := false
 
-	for i := range k.lists {
-		list := &k.lists[i]
+	for i := range t.lists {
+		list := &t.lists[i]
 		if list.due == nil {
 			continue
 		}
@@ -42,9 +43,9 @@ func (k *endTable) reach(now uint64, kept, configured *Limits) Reach {
 // limits without those of a budget.
 func (r *Reader) Reach(now uint64, configured Limits) (events, ends Reach) {
 	configured = configured.WithDefaults()
-	if g := &r.events; g.count > 0 {
-		events.AgeMS = now - g.at(0).record.head().cluster
-		events.ByBudget = r.limits.EventBytes < configured.EventBytes && Fills(g.bytes, r.limits.EventBytes)
+	if log := &r.events; log.count > 0 {
+		events.AgeMS = now - log.at(0).record.head().cluster
+		events.ByBudget = r.limits.EventBytes < configured.EventBytes && Fills(log.bytes, r.limits.EventBytes)
 	}
 	return events, r.ends.reach(now, &r.limits, &configured)
 }

@@ -8,31 +8,31 @@ import (
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
-// EndRecord returns the newest certificate of an id that is kept.
+// EndRecord returns a copy of the newest kept end record of an id.
 func (r *Reader) EndRecord(ns, id string) (lease.EndRecord, bool) {
-	c := r.ends.newest(ns, id)
-	if c == nil {
+	end := r.ends.newest(ns, id)
+	if end == nil {
 		return lease.EndRecord{}, false
 	}
-	return c.EndRecord, true
+	return end.EndRecord, true
 }
 
-// EndRecordOf returns the certificate of an ended epoch.
+// EndRecordOf returns a copy of the end record of an epoch.
 func (r *Reader) EndRecordOf(epoch uint64) (lease.EndRecord, bool) {
-	c := r.ends.byEpoch[epoch]
-	if c == nil {
+	end := r.ends.byEpoch[epoch]
+	if end == nil {
 		return lease.EndRecord{}, false
 	}
-	return c.EndRecord, true
+	return end.EndRecord, true
 }
 
 // EndOfEpoch is End for an epoch that must have belonged to an id.
 func (r *Reader) EndOfEpoch(ns, id string, epoch uint64) *End {
-	c := r.ends.byEpoch[epoch]
-	if c == nil || c.NS != ns || c.ID != id {
+	end := r.ends.byEpoch[epoch]
+	if end == nil || end.NS != ns || end.ID != id {
 		return nil
 	}
-	return c
+	return end
 }
 
 // The following methods return the kept records themselves, or nil. The caller must not change them.
@@ -42,7 +42,7 @@ func (r *Reader) End(epoch uint64) *End { return r.ends.byEpoch[epoch] }
 
 // EndOfKey returns the end record of the lease that was granted to an id with an idempotency key.
 func (r *Reader) EndOfKey(ns, id, key string) *End {
-	return r.ends.byKey[keyed{core.Identity{NS: ns, ID: id}, key}]
+	return r.ends.byKey[keyed{Identity: core.Identity{NS: ns, ID: id}, key: key}]
 }
 
 // NewestEnd returns the newest end record of an id.
@@ -52,8 +52,8 @@ func (r *Reader) NewestEnd(ns, id string) *End { return r.ends.newest(ns, id) }
 func (r *Reader) Ends() iter.Seq[*End] {
 	return func(yield func(*End) bool) {
 		for i := range r.ends.lists {
-			for c := r.ends.lists[i].oldest; c != nil; c = c.next {
-				if !yield(c) {
+			for end := r.ends.lists[i].oldest; end != nil; end = end.next {
+				if !yield(end) {
 					return
 				}
 			}
@@ -61,7 +61,8 @@ func (r *Reader) Ends() iter.Seq[*End] {
 	}
 }
 
-// NewestPingedEnds returns the newest end record of each id among those of pinged leases, in no particular order.
+// NewestPingedEnds returns the newest end record of each id among those of pinged leases, in no
+// particular order.
 func (r *Reader) NewestPingedEnds() iter.Seq[*End] {
 	return maps.Values(r.ends.lists[pingedEnds].newest)
 }

@@ -2,7 +2,7 @@ package history
 
 import "slices"
 
-// The work of one step of a Census, which takes about 0.1 ms.
+// The work of one step of a Snapshot, which takes about 0.1 ms.
 const (
 	snapshotEventStep = 8192
 	snapshotEndStep   = 2048
@@ -35,12 +35,12 @@ type Snapshot struct {
 	groups   []uint32 // by the number of a group: its index in Services + 1
 }
 
-// BaseLease is a lease of a Census.
+// BaseLease is a lease of a Snapshot.
 type BaseLease struct {
 	ID        string
 	Epoch     uint64
 	GrantedAt int64
-	Service   uint32 // index in Census.Services, which may have a name more than once
+	Service   uint32 // index in Snapshot.Services, which may have a name more than once
 	Traits
 	Changed bool // since its grant
 }
@@ -48,7 +48,7 @@ type BaseLease struct {
 // ServiceName names a service.
 type ServiceName struct{ NS, Service string }
 
-// Mark is equal for two moments at which a Census has the same records. Renewals and mail do
+// Mark is equal for two moments at which a Snapshot has the same records. Renewals and mail do
 // not change it.
 type Mark struct {
 	replica        *byte
@@ -59,7 +59,8 @@ type Mark struct {
 	droppedAt      int64
 }
 
-// SameReplica reports whether the replica was not replaced between two marks, by a snapshot or a restore.
+// SameReplica reports whether the replica was not replaced between two marks, by a raft snapshot or
+// a restore.
 func (m Mark) SameReplica(other Mark) bool { return m.replica == other.replica }
 
 // Continues reports whether every change of a lease since an earlier mark has had an event.
@@ -72,7 +73,7 @@ func (m Mark) DroppedSince(earlier Mark) bool {
 	return m.dropped != earlier.dropped || m.removedEnds != earlier.removedEnds
 }
 
-// BaseAt returns the BaseAt of a Census with this mark.
+// BaseAt returns the BaseAt of a Snapshot with this mark.
 func (m Mark) BaseAt() int64 {
 	if m.dropped > m.first {
 		return m.droppedAt
@@ -80,124 +81,165 @@ func (m Mark) BaseAt() int64 {
 	return 0
 }
 
-// Mark returns the mark that a Census would have now.
+// Mark returns the mark that a Snapshot would have now.
 func (r *Reader) Mark() Mark {
 	var ends [EndLists]int
 	for i := range ends {
 		ends[i] = r.ends.lists[i].count
 	}
-	return Mark{r.id, r.core.First, r.events.dropped.revision, r.leases.Len(), r.events.count, ends, r.ends.removed, r.events.dropped.wall}
+
+	return Mark{
+		replica:     r.id,
+		first:       r.core.First,
+		dropped:     r.events.dropped.revision,
+		leases:      r.leases.Len(),
+		events:      r.events.count,
+		ends:        ends,
+		removedEnds: r.ends.removed,
+		droppedAt:   r.events.dropped.wall,
+	}
 }
 
 // Step copies some records, and reports whether all are copied; call Finish then. If the replica
-// was replaced or has dropped events that c has not read, c starts over, and restarted is true.
-func (c *Snapshot) Step(r *Reader) (done, restarted bool) {
-	g := &r.events
-	if c.Mark.replica != r.id || g.dropped.revision > c.read {
-		restarted = c.Mark.replica != nil
-		c.begin(r)
+// was replaced or has dropped events that s has not read, s starts over, and restarted is true.
+func (s *Snapshot) Step(r *Reader) (done, restarted bool) {
+	log := &r.events
+	if s.Mark.replica != r.id || log.dropped.revision > s.read {
+		restarted = s.Mark.replica != nil
+		s.begin(r)
 	}
-	from := g.indexAfter(c.read)
-	to := min(g.count, from+snapshotEventStep)
+
+	from := log.indexAfter(s.read)
+	to := min(log.count, from+snapshotEventStep)
 	for i := from; i < to; i++ {
-		e := g.at(i)
-		c.Events, c.read = append(c.Events, KeptEvent{e.record, e.revision}), e.revision
+		e := log.at(i)
+		s.Events = append(s.Events, e.kept())
+		s.read = e.revision
 	}
-	if to < g.count || c.copyEnds() || c.copyLeases(r) {
+	if to < log.count || s.copyEnds() || s.copyLeases(r) {
 		return false, restarted
 	}
-	c.ClusterMS, c.Wall = r.core.ClusterMS, r.core.Wall
+
+	s.ClusterMS = r.core.ClusterMS
+	s.Wall = r.core.Wall
 	return true, restarted
 }
 
-func (c *Snapshot) begin(r *Reader) {
-	base, ends := r.events.dropped.revision, c.Ends
-	*c = Snapshot{Mark: r.Mark(), Base: base, read: base, Events: c.Events[:0], Leases: c.Leases[:0]}
-	c.BaseAt = c.Mark.BaseAt()
-	for i := range c.nextEnd {
-		c.Ends[i], c.nextEnd[i] = ends[i][:0], r.ends.lists[i].oldest
+// begin starts the snapshot over, and keeps its memory.
+func (s *Snapshot) begin(r *Reader) {
+	base := r.events.dropped.revision
+	ends := s.Ends
+	*s = Snapshot{Mark: r.Mark(), Base: base, read: base, Events: s.Events[:0], Leases: s.Leases[:0]}
+	s.BaseAt = s.Mark.BaseAt()
+	for i := range s.nextEnd {
+		s.Ends[i] = ends[i][:0]
+		s.nextEnd[i] = r.ends.lists[i].oldest
 	}
 }
 
-// NewSnapshot returns a Census with the memory for a replica of that mark, so that no step has to
+// NewSnapshot returns a Snapshot with the memory for a replica of that mark, so that no step has to
 // allocate much.
 func NewSnapshot(m Mark) *Snapshot {
-	c := &Snapshot{Events: make([]KeptEvent, 0, m.events+m.events/16)}
+	s := &Snapshot{Events: make([]KeptEvent, 0, m.events+m.events/16)}
 	if m.dropped > m.first {
-		c.Leases = make([]BaseLease, 0, m.leases+m.leases/16)
+		s.Leases = make([]BaseLease, 0, m.leases+m.leases/16)
 		for i, n := range m.ends {
-			c.Ends[i] = make([]KeptEnd, 0, n)
+			s.Ends[i] = make([]KeptEnd, 0, n)
 		}
 	}
-	return c
+	return s
 }
 
-// copyEnds reports whether more end records follow. A forgotten record still leads to the next one.
-func (c *Snapshot) copyEnds() (more bool) {
-	for i, e := range c.nextEnd {
-		for n := 0; e != nil && e.Revision <= c.Base; n, e = n+1, e.next {
+// copyEnds copies some end records, and reports whether more follow. The record at which it stopped
+// may be forgotten meanwhile, but keeps its next pointer.
+func (s *Snapshot) copyEnds() (more bool) {
+	for i, e := range s.nextEnd {
+		for n := 0; e != nil && e.Revision <= s.Base; n, e = n+1, e.next {
 			if n == snapshotEndStep {
-				c.nextEnd[i] = e
+				s.nextEnd[i] = e
 				return true
 			}
 			if !e.pinned { // without the other records of its time it would suggest an outage
-				c.Ends[i] = append(c.Ends[i], KeptEnd{e, e.Revision, e.Epoch})
+				s.Ends[i] = append(s.Ends[i], KeptEnd{record: e, Revision: e.Revision, Epoch: e.Epoch})
 			}
 		}
-		c.nextEnd[i] = nil
+		s.nextEnd[i] = nil
 	}
 	return false
 }
 
 // copyLeases copies leases that have not changed since Base, and reports whether more follow.
-func (c *Snapshot) copyLeases(s *Reader) (more bool) {
-	if c.nextSlot == 0 {
-		c.settled = len(c.Events)
+func (s *Snapshot) copyLeases(r *Reader) (more bool) {
+	if s.nextSlot == 0 {
+		s.settled = len(s.Events)
 	}
-	end := s.leases.Slots()
-	for to := min(c.nextSlot+snapshotLeaseStep, end); c.nextSlot < to; c.nextSlot++ {
-		if l := s.leases.At(uint32(c.nextSlot)); l.Epoch != 0 && l.Revision <= c.Base {
-			traits := packedTraits(l.Packed.Details(), l.State, l.Port, l.HasRelations())
-			c.Leases = append(c.Leases, BaseLease{l.ID(), l.Epoch, l.Granted, c.serviceOf(s, l.Group), traits, l.Revision != l.Epoch})
+
+	end := r.leases.Slots()
+	for to := min(s.nextSlot+snapshotLeaseStep, end); s.nextSlot < to; s.nextSlot++ {
+		l := r.leases.At(uint32(s.nextSlot))
+		if l.Epoch == 0 || l.Revision > s.Base {
+			continue
 		}
+
+		s.Leases = append(s.Leases, BaseLease{
+			ID:        l.ID(),
+			Epoch:     l.Epoch,
+			GrantedAt: l.Granted,
+			Service:   s.serviceOf(r, l.Group),
+			Traits:    packedTraits(l.Packed.Details(), l.State, l.Port, l.HasRelations()),
+			Changed:   l.Revision != l.Epoch,
+		})
 	}
-	return c.nextSlot < end
+	return s.nextSlot < end
 }
 
 // serviceOf returns the index of a group in Services. The group of a lease that has lived since
 // Base cannot have been reused.
-func (c *Snapshot) serviceOf(s *Reader, number uint32) uint32 {
-	if int(number) >= len(c.groups) {
-		c.groups = append(c.groups, make([]uint32, len(s.leases.Groups())-len(c.groups))...)
+func (s *Snapshot) serviceOf(r *Reader, number uint32) uint32 {
+	if int(number) >= len(s.groups) {
+		s.groups = append(s.groups, make([]uint32, len(r.leases.Groups())-len(s.groups))...)
 	}
-	if c.groups[number] == 0 {
-		g := s.leases.Group(number)
-		c.Services = append(c.Services, ServiceName{g.NS(), g.Service})
-		c.groups[number] = uint32(len(c.Services))
+
+	if s.groups[number] == 0 {
+		group := r.leases.Group(number)
+		s.Services = append(s.Services, ServiceName{NS: group.NS(), Service: group.Service})
+		s.groups[number] = uint32(len(s.Services))
 	}
-	return c.groups[number] - 1
+	return s.groups[number] - 1
 }
 
 // Finish adds the leases that changed after Base, from their first events. It needs no lock.
-func (c *Snapshot) Finish() {
+func (s *Snapshot) Finish() {
 	var ch Change
-	copied := len(c.Leases)
+	copied := len(s.Leases)
 	late := make(map[uint64]bool) // epochs that a step may have copied before they changed
-	for i, e := range c.Events {
-		if e.Read(&ch); ch.Before.State == 0 || ch.Before.Revision > c.Base {
+
+	for i, e := range s.Events {
+		e.Read(&ch)
+		before := &ch.Before
+		if before.State == 0 || before.Revision > s.Base {
 			continue
 		}
-		b := &ch.Before
-		if name, n := (ServiceName{ch.NS, b.Service}), len(c.Services); n == 0 || c.Services[n-1] != name {
-			c.Services = append(c.Services, name)
+
+		name := ServiceName{NS: ch.NS, Service: before.Service}
+		if n := len(s.Services); n == 0 || s.Services[n-1] != name {
+			s.Services = append(s.Services, name)
 		}
-		c.Leases = append(c.Leases, BaseLease{ch.ID, b.Epoch, b.GrantedAt, uint32(len(c.Services) - 1), b.Traits, b.Revision != b.Epoch})
-		if i >= c.settled {
-			late[b.Epoch] = true
+		s.Leases = append(s.Leases, BaseLease{
+			ID:        ch.ID,
+			Epoch:     before.Epoch,
+			GrantedAt: before.GrantedAt,
+			Service:   uint32(len(s.Services) - 1),
+			Traits:    before.Traits,
+			Changed:   before.Revision != before.Epoch,
+		})
+		if i >= s.settled {
+			late[before.Epoch] = true
 		}
 	}
+
 	if len(late) > 0 {
-		unchanged := slices.DeleteFunc(c.Leases[:copied], func(l BaseLease) bool { return late[l.Epoch] })
-		c.Leases = append(unchanged, c.Leases[copied:]...)
+		unchanged := slices.DeleteFunc(s.Leases[:copied], func(l BaseLease) bool { return late[l.Epoch] })
+		s.Leases = append(unchanged, s.Leases[copied:]...)
 	}
 }

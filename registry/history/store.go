@@ -9,7 +9,7 @@ import (
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
-// Declarations knows which ids somebody expects to be alive. Their newest end record is kept.
+// Declarations reports which ids are expected to be alive. The Store keeps their newest end record.
 type Declarations interface {
 	IsDeclared(ns, id string) bool
 }
@@ -25,7 +25,7 @@ type Reader struct {
 	id        *byte // a different address for each store; see Mark
 }
 
-// Store is the state of the topic.
+// Store holds the history. It adds the methods that change it to those of Reader.
 type Store struct {
 	Reader
 	buffer  []byte // for the record of an event
@@ -41,7 +41,7 @@ func New(shared *core.State, leases *lease.Reader, declarations Declarations) *S
 	return s
 }
 
-// EndEntry drops the records that exceed a limit. Its work is bounded.
+// EndEntry drops the records that exceed a limit. Call it after each entry. Its work is bounded.
 func (s *Store) EndEntry() {
 	s.ends.forgetOld(&s.limits)
 	s.forgetEvents()

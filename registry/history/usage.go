@@ -2,20 +2,22 @@ package history
 
 import "github.com/rollcall/rollcall/registry/core"
 
-// List describes a list of records that Retention limits.
+// List describes a list of records that registry.Retention limits.
 type List struct {
 	core.Footprint
 	Count  int
 	Weight uint64 // what counts towards its limit of bytes, if it has one
 }
 
-func (g *eventLog) usage() List {
-	text := int(g.bytes - uint64(g.count)*eventRecord("").weight())
-	return List{Footprint: perEvent.Times(g.count).Plus(core.Text(text)), Count: g.count, Weight: g.bytes}
+func (l *eventLog) usage() List {
+	text := int(l.bytes - uint64(l.count)*eventRecord("").weight())
+	footprint := perEvent.Times(l.count).Plus(core.Text(text))
+	return List{Footprint: footprint, Count: l.count, Weight: l.bytes}
 }
 
 func (l *endList) usage() List {
-	return List{Footprint: perEnd.Times(l.count).Plus(core.Text(l.textBytes)), Count: l.count, Weight: l.weight()}
+	footprint := perEnd.Times(l.count).Plus(core.Text(l.textBytes))
+	return List{Footprint: footprint, Count: l.count, Weight: l.weight()}
 }
 
 // The footprints without strings. TestUsageMatchesTheHeap in package registry checks them.
