@@ -78,20 +78,6 @@ func (e KeptEvent) Event() Event {
 	return ev
 }
 
-// AppendKeptEvents appends the kept events after a revision until dst is at its capacity. kept is
-// false if an event after that revision is no longer kept.
-func (r *Reader) AppendKeptEvents(dst []KeptEvent, after uint64) (_ []KeptEvent, kept bool) {
-	log := &r.events
-	if after < log.dropped.revision {
-		return dst, false
-	}
-
-	for i := log.indexAfter(after); i < log.count && len(dst) < cap(dst); i++ {
-		dst = append(dst, log.at(i).kept())
-	}
-	return dst, true
-}
-
 // Read overwrites ch with the event. Unlike Event, it does not allocate.
 func (e KeptEvent) Read(ch *Change) {
 	c := record.Cutter(e.record)

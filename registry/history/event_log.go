@@ -79,6 +79,25 @@ func (l *eventLog) indexAfter(revision uint64) int {
 	return sort.Search(l.count, func(i int) bool { return l.at(i).revision > revision })
 }
 
+// event decodes a kept event.
+func (l *eventLog) event(index int) Event { return l.at(index).kept().Event() }
+
+// lastAt returns the index of the newest event at or before a wall time, -1 for none. The
+// times of events rise, except where a clock was wrong (see nextWall in package registry). If
+// there is such an event, lastAt searches them one by one.
+func (l *eventLog) lastAt(wall int64) int {
+	later := func(i int) bool { return l.at(i).record.head().wall > wall }
+	if l.stepsBack == 0 {
+		return sort.Search(l.count, later) - 1
+	}
+
+	i := l.count - 1
+	for i >= 0 && later(i) {
+		i--
+	}
+	return i
+}
+
 // newestOf returns the index of the newest event of an id, -1 for none.
 func (l *eventLog) newestOf(hash uint64, ns, id string) int {
 	slot, ok := l.newest.Find(hash, func(slot uint32) bool {

@@ -12,15 +12,6 @@ import (
 // decodeWeight is the cost of decoding an event, in events whose head is read.
 const decodeWeight = 8
 
-// LastDropped returns the time of the newest event that is no longer kept, in Unix milliseconds.
-// It is 0 if all events are kept.
-func (r *Reader) LastDropped() int64 {
-	if r.events.dropped.revision <= r.core.First {
-		return 0
-	}
-	return r.events.dropped.wall
-}
-
 // EventSelection selects events. All its conditions must be true.
 type EventSelection struct {
 	NS           string

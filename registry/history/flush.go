@@ -7,6 +7,20 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
+// unflushed lists the end records and deletions that the state DB lacks, so that a Flush needs no
+// scan. It grows until the next Flush; see FlushSize.
+type unflushed struct {
+	ends      []*End
+	deletions []deletion
+	bytes     int // of these and of the unflushed events
+}
+
+// deletion names a record that the state DB has and must delete.
+type deletion struct {
+	kind record.Kind
+	key  uint64 // the epoch of a lease, otherwise the revision
+}
+
 func (e *End) flushSize() int {
 	return len(e.NS) + len(e.ID) + len(e.Service) + len(e.Key) + len(e.Details) + len(e.Reason) + record.Overhead
 }
@@ -24,20 +38,6 @@ func (u *unflushed) dropForgotten() {
 		u.ends[0] = nil
 		u.ends = u.ends[1:]
 	}
-}
-
-// unflushed lists the end records and deletions that the state DB lacks, so that a Flush needs no
-// scan. It grows until the next Flush; see FlushSize.
-type unflushed struct {
-	ends      []*End
-	deletions []deletion
-	bytes     int // of these and of the unflushed events
-}
-
-// deletion names a record that the state DB has and must delete.
-type deletion struct {
-	kind record.Kind
-	key  uint64 // the epoch of a lease, otherwise the revision
 }
 
 // endAdded marks an end record for the next Flush.

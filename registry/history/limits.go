@@ -2,6 +2,10 @@ package history
 
 import "cmp"
 
+// ForgetFloor is how many end records, and how many events, one entry may forget in addition to
+// twice the number that it adds. So lower limits take effect in steps, none of which takes long.
+const ForgetFloor = 1000
+
 // Limits determines which end records and events are kept. Ages are in cluster time. A field that
 // is 0 takes the default, which stands beside it.
 type Limits struct {

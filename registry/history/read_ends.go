@@ -26,6 +26,11 @@ func (r *Reader) EndRecordOf(epoch uint64) (lease.EndRecord, bool) {
 	return end.EndRecord, true
 }
 
+// The following methods return the kept records themselves, or nil. The caller must not change them.
+
+// End returns the end record of an epoch.
+func (r *Reader) End(epoch uint64) *End { return r.ends.byEpoch[epoch] }
+
 // EndOfEpoch is End for an epoch that must have belonged to an id.
 func (r *Reader) EndOfEpoch(ns, id string, epoch uint64) *End {
 	end := r.ends.byEpoch[epoch]
@@ -34,11 +39,6 @@ func (r *Reader) EndOfEpoch(ns, id string, epoch uint64) *End {
 	}
 	return end
 }
-
-// The following methods return the kept records themselves, or nil. The caller must not change them.
-
-// End returns the end record of an epoch.
-func (r *Reader) End(epoch uint64) *End { return r.ends.byEpoch[epoch] }
 
 // EndOfKey returns the end record of the lease that was granted to an id with an idempotency key.
 func (r *Reader) EndOfKey(ns, id, key string) *End {

@@ -1,9 +1,8 @@
 package history
 
-import "sort"
-
-// event decodes a kept event.
-func (l *eventLog) event(index int) Event { return l.at(index).kept().Event() }
+// eventsAtOnce is how many events one call of FilterEvents or VisitFirstChanges reads. That takes
+// about a millisecond, in which the replica is locked and nothing can be written.
+const eventsAtOnce = 4096
 
 // EventsAfter returns the kept events after a revision (0: since the cluster began),
 // oldest first and at most limit of them. kept is false if an event after that revision
@@ -20,6 +19,41 @@ func (r *Reader) EventsAfter(after uint64, limit int) (events []Event, kept bool
 		events = append(events, log.event(i))
 	}
 	return events, true
+}
+
+// FilterEvents is EventsAfter for the events that pass a filter; limit must be positive. Its work is
+// bounded, so it may return few or none although more follow. The result is complete up to the
+// revision upTo.
+func (r *Reader) FilterEvents(f *BlockFilter, after uint64, limit int) (events []Event, upTo uint64, kept bool) {
+	_, kept = r.EventsAfter(after, 0)
+	if !kept {
+		return nil, after, false
+	}
+
+	log := &r.events
+	next := log.visitFiltered(f, log.indexAfter(after), log.count, eventsAtOnce, func(i int) bool {
+		events = append(events, log.event(i))
+		return len(events) < limit
+	})
+
+	if next < log.count {
+		return events, log.at(next - 1).revision, true
+	}
+	return events, r.core.Revision, true
+}
+
+// AppendKeptEvents appends the kept events after a revision until dst is at its capacity. kept is
+// false if an event after that revision is no longer kept.
+func (r *Reader) AppendKeptEvents(dst []KeptEvent, after uint64) (_ []KeptEvent, kept bool) {
+	log := &r.events
+	if after < log.dropped.revision {
+		return dst, false
+	}
+
+	for i := log.indexAfter(after); i < log.count && len(dst) < cap(dst); i++ {
+		dst = append(dst, log.at(i).kept())
+	}
+	return dst, true
 }
 
 // OldestEvent returns the revision of the oldest kept event. If no event is kept, it is the
@@ -39,22 +73,6 @@ func (r *Reader) EventsOf(ns, id string, before uint64, limit int) (events []Eve
 		events = append(events, log.event(i))
 	}
 	return events
-}
-
-// lastAt returns the index of the newest event at or before a wall time, -1 for none. The
-// times of events rise, except where a clock was wrong (see nextWall in package registry). If
-// there is such an event, lastAt searches them one by one.
-func (l *eventLog) lastAt(wall int64) int {
-	later := func(i int) bool { return l.at(i).record.head().wall > wall }
-	if l.stepsBack == 0 {
-		return sort.Search(l.count, later) - 1
-	}
-
-	i := l.count - 1
-	for i >= 0 && later(i) {
-		i--
-	}
-	return i
 }
 
 // RevisionAt returns the revision for query.Reader.ListAt that matches a wall time, in Unix
@@ -88,13 +106,18 @@ func (r *Reader) EffectiveRevision(revision uint64) uint64 {
 	return revision
 }
 
-// eventsAtOnce is how many events one call of FilterEvents or VisitFirstChanges reads. That takes
-// about a millisecond, in which the replica is locked and nothing can be written.
-const eventsAtOnce = 4096
-
 // Dropped returns the revision after which all events are kept, and its wall time.
 func (r *Reader) Dropped() (revision uint64, wall int64) {
 	return r.events.dropped.revision, r.events.dropped.wall
+}
+
+// LastDropped returns the time of the newest event that is no longer kept, in Unix milliseconds.
+// It is 0 if all events are kept.
+func (r *Reader) LastDropped() int64 {
+	if r.events.dropped.revision <= r.core.First {
+		return 0
+	}
+	return r.events.dropped.wall
 }
 
 // EventAt returns the event of a revision, which must be kept.

@@ -48,56 +48,17 @@ type BaseLease struct {
 // ServiceName names a service.
 type ServiceName struct{ NS, Service string }
 
-// Mark is equal for two moments at which a Snapshot has the same records. Renewals and mail do
-// not change it.
-type Mark struct {
-	replica        *byte
-	first, dropped uint64
-	leases, events int
-	ends           [EndLists]int
-	removedEnds    int
-	droppedAt      int64
-}
-
-// SameReplica reports whether the replica was not replaced between two marks, by a raft snapshot or
-// a restore.
-func (m Mark) SameReplica(other Mark) bool { return m.replica == other.replica }
-
-// Continues reports whether every change of a lease since an earlier mark has had an event.
-func (m Mark) Continues(earlier Mark) bool {
-	return m.SameReplica(earlier) && m.first == earlier.first
-}
-
-// DroppedSince reports whether an event or an end record was dropped since an earlier mark.
-func (m Mark) DroppedSince(earlier Mark) bool {
-	return m.dropped != earlier.dropped || m.removedEnds != earlier.removedEnds
-}
-
-// BaseAt returns the BaseAt of a Snapshot with this mark.
-func (m Mark) BaseAt() int64 {
+// NewSnapshot returns a Snapshot with the memory for a replica of that mark, so that no step has to
+// allocate much.
+func NewSnapshot(m Mark) *Snapshot {
+	s := &Snapshot{Events: make([]KeptEvent, 0, m.events+m.events/16)}
 	if m.dropped > m.first {
-		return m.droppedAt
+		s.Leases = make([]BaseLease, 0, m.leases+m.leases/16)
+		for i, n := range m.ends {
+			s.Ends[i] = make([]KeptEnd, 0, n)
+		}
 	}
-	return 0
-}
-
-// Mark returns the mark that a Snapshot would have now.
-func (r *Reader) Mark() Mark {
-	var ends [EndLists]int
-	for i := range ends {
-		ends[i] = r.ends.lists[i].count
-	}
-
-	return Mark{
-		replica:     r.id,
-		first:       r.core.First,
-		dropped:     r.events.dropped.revision,
-		leases:      r.leases.Len(),
-		events:      r.events.count,
-		ends:        ends,
-		removedEnds: r.ends.removed,
-		droppedAt:   r.events.dropped.wall,
-	}
+	return s
 }
 
 // Step copies some records, and reports whether all are copied; call Finish then. If the replica
@@ -135,19 +96,6 @@ func (s *Snapshot) begin(r *Reader) {
 		s.Ends[i] = ends[i][:0]
 		s.nextEnd[i] = r.ends.lists[i].oldest
 	}
-}
-
-// NewSnapshot returns a Snapshot with the memory for a replica of that mark, so that no step has to
-// allocate much.
-func NewSnapshot(m Mark) *Snapshot {
-	s := &Snapshot{Events: make([]KeptEvent, 0, m.events+m.events/16)}
-	if m.dropped > m.first {
-		s.Leases = make([]BaseLease, 0, m.leases+m.leases/16)
-		for i, n := range m.ends {
-			s.Ends[i] = make([]KeptEnd, 0, n)
-		}
-	}
-	return s
 }
 
 // copyEnds copies some end records, and reports whether more follow. The record at which it stopped
