@@ -13,10 +13,10 @@ type clock struct {
 	part   time.Duration // of a millisecond, not counted yet
 	last   time.Duration // monotonic, of the last tick
 	begun  bool
-	onTime bool // the last tick
+	onTime bool // the last tick came within its limit
 
-	rest      time.Duration // by how much the next tick comes later than usual, see Replica.Rest
-	waryUntil time.Duration // monotonic; a tick was late, so Replica.Rest returns false until then
+	rest      time.Duration // by how much the next tick comes later than usual, see Tracker.Rest
+	waryUntil time.Duration // monotonic; a tick was late, so Tracker.Rest returns false until then
 }
 
 // limit returns the most by which the next tick advances the clock.
@@ -26,17 +26,22 @@ func (c *clock) limit() time.Duration { return TickCap + c.rest }
 // was so late that it counts as a stall, tick returns by how much.
 func (c *clock) tick(mono time.Duration) (stall time.Duration) {
 	if !c.begun {
-		c.begun, c.last, c.onTime = true, mono, true
+		c.begun = true
+		c.last = mono
+		c.onTime = true
 		return 0
 	}
+
 	elapsed := max(0, mono-c.last)
 	c.last += elapsed
 	c.part += min(elapsed, c.limit())
 	c.now += LeaseTime(c.part / time.Millisecond)
 	c.part %= time.Millisecond
 	c.onTime = elapsed <= c.limit()
+
 	late := elapsed - TickEvery - c.rest
-	if c.rest = 0; late >= waryAfter {
+	c.rest = 0
+	if late >= waryAfter {
 		c.waryUntil = mono + waryFor
 	}
 	if late >= StallAfter {
@@ -54,9 +59,9 @@ func (c *clock) read(mono time.Duration) LeaseTime {
 	return c.now + LeaseTime((c.part+since)/time.Millisecond)
 }
 
-// behind tells whether a tick is overdue. Until it comes, it is unknown how long the
+// behind reports whether a tick is overdue. Until it comes, it is unknown how long the
 // process did not run.
 func (c *clock) behind(mono time.Duration) bool { return !c.begun || mono-c.last > c.limit() }
 
 // Clock reads the lease clock.
-func (d *Tracker) Clock(mono time.Duration) LeaseTime { return d.clock.read(mono) }
+func (t *Tracker) Clock(mono time.Duration) LeaseTime { return t.clock.read(mono) }

@@ -36,7 +36,7 @@ type Uncommitted struct {
 }
 
 // ObserveCommits tells a serving leader how its commits progress. Call it after every Tick.
-// It calls Obstruct, and returns whether commits are stalled.
+// It calls SetCommitStall, and returns whether commits are stalled.
 //
 // Commits are stalled while renewals are refused or cannot arrive, and while a proposal has
 // taken StallAfter and also twice as long as the slowest recent one. So when commits become
@@ -46,25 +46,31 @@ type Uncommitted struct {
 // before the lease was due. Its renewal may be queued on a follower behind such a request,
 // where the leader cannot see it. That wait is too short for a follower with a backlog, so
 // slow commits are one continuous stall while there is one.
-func (d *Tracker) ObserveCommits(mono time.Duration, u Uncommitted) (stalled bool) {
-	c := &d.commits
+func (t *Tracker) ObserveCommits(mono time.Duration, u Uncommitted) (stalled bool) {
+	c := &t.commits
 	c.observeLatency(mono, u.InFlight)
 	c.observeWait(max(u.Oldest, u.InFlight))
 	if u.InFlight >= StallAfter {
 		c.slowUntil = mono + 2*StallAfter
 	}
-	if u.LostFollower && d.role.serving {
-		d.storm.interrupt(d.now())
+
+	if u.LostFollower && t.role.serving {
+		t.storm.interrupt(t.now())
 	}
-	stalled = u.Refusing || u.Unreachable || u.InFlight >= c.stallAfter() || u.Backlog && mono < c.slowUntil
-	d.SetCommitStall(mono, stalled)
+
+	blocked := u.Refusing || u.Unreachable
+	slowWithBacklog := u.Backlog && mono < c.slowUntil
+	stalled = blocked || u.InFlight >= c.stallAfter() || slowWithBacklog
+	t.SetCommitStall(mono, stalled)
 	return stalled
 }
 
 // Status returns whether this serving leader has suspended expiry, and by how much
 // slow commits delay it. Both are zero on other nodes.
-func (d *Tracker) Status(mono time.Duration) (suspended bool, delay time.Duration) {
-	return d.role.serving && !d.mayDecide(mono), time.Duration(d.commits.delay()) * time.Millisecond
+func (t *Tracker) Status(mono time.Duration) (suspended bool, delay time.Duration) {
+	suspended = t.role.serving && !t.mayDecide(mono)
+	delay = time.Duration(t.commits.delay()) * time.Millisecond
+	return suspended, delay
 }
 
 // slowCommits tracks the commits that take StallAfter or longer. The zero value is ready.
@@ -78,7 +84,8 @@ type slowCommits struct {
 
 func (c *slowCommits) observeLatency(mono, inFlight time.Duration) {
 	if mono-c.windowStart >= latencyWindow {
-		c.windowStart, c.slowest = mono, [2]time.Duration{0, c.slowest[0]}
+		c.windowStart = mono
+		c.slowest = [2]time.Duration{0, c.slowest[0]}
 	}
 	if finished := inFlight < c.inFlight; finished && c.inFlight >= StallAfter {
 		c.slowest[0] = max(c.slowest[0], c.inFlight)

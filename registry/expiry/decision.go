@@ -5,22 +5,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rollcall/rollcall/registry/expiry/internal/wheel"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // clearlyMS is the difference between two times, in milliseconds, that neither well kept
 // wall clocks nor the commit of a renewal can explain.
 const clearlyMS = 1000
-
-// Overdue is a lease that is past its deadline here and about which the judge
-// decides next. See [Replica.Suspects].
-type Overdue struct {
-	Epoch, Seq uint64
-	// Heard says that a renewal beyond Seq was received and is not committed yet. The
-	// caller of Replica.Due sets it.
-	Heard bool
-}
 
 // Decision says which overdue leases a serving leader expires, and which it holds instead.
 type Decision struct {
@@ -38,6 +28,14 @@ type Hold struct {
 	Leases        []Expiration
 }
 
+// Expiration is one lease of a Decision or a Hold, with the times that the leader measured on
+// its own lease clock.
+type Expiration struct {
+	Epoch, Seq uint64
+	AgeMS      uint32 // since the last acknowledged grant or renewal
+	OverdueMS  uint32 // AgeMS beyond the TTL
+}
+
 // decision is an unfinished Decision.
 type decision struct {
 	Decision
@@ -48,144 +46,133 @@ type decision struct {
 	decided int // leases in Expirations and Holds
 }
 
-// listOverdue lists the parked leases that are due. limit does not apply to protected
-// leases, since the guard has to count all that are due. Each lease is checked again after
-// repeatMS, also if the caller drops the list.
-func (d *Tracker) listOverdue(w *wheel.Wheel, mono time.Duration, limit int) (list []Overdue) {
-	if !d.mayDecide(mono) {
-		return nil
-	}
-	now, delay := d.Read(mono), d.commits.delay()
-	for looked := 0; looked < dueWork && limit > 0; looked++ {
-		slot, ok := w.Parked()
-		if !ok {
-			break
-		}
-		l := d.leases.At(slot)
-		if at := d.expiryTime(slot, l.TTL); at+delay > now {
-			d.scheduleCheck(slot, max(at, now+min(delay, delayedCheckMS)))
-			continue
-		}
-		d.scheduleCheck(slot, now+repeatMS)
-		list = append(list, Overdue{Epoch: l.Epoch, Seq: l.Seq})
-		if !d.protector.protects(slot) {
-			limit--
-		}
-	}
-	return list
-}
-
 // Decide decides about the result of ListOverdue. The Decision has at most limit leases.
 //
 // A lease with Heard is checked again after T/2. A lease of the Decision is overdue
 // again after half a second if the proposal had no effect.
-func (d *Tracker) Decide(mono time.Duration, limit int, overdue []Overdue) Decision {
-	if len(overdue) == 0 || !d.mayDecide(mono) {
+func (t *Tracker) Decide(mono time.Duration, limit int, overdue []Overdue) Decision {
+	if len(overdue) == 0 || !t.mayDecide(mono) {
 		return Decision{}
 	}
 
-	s := decision{
-		Decision: Decision{Term: d.role.term},
-		now:      d.Read(mono),
-		cluster:  d.ClusterNow(mono),
-		wall:     d.core.Wall + int64(d.sinceEntry(mono)),
+	d := decision{
+		Decision: Decision{Term: t.role.term},
+		now:      t.Read(mono),
+		cluster:  t.ClusterNow(mono),
+		wall:     t.core.Wall + int64(t.sinceEntry(mono)),
 		limit:    limit,
 	}
 	for _, o := range overdue {
-		if slot, alive := d.leases.FindEpoch(o.Epoch); alive {
-			d.decideOne(slot, o, &s)
+		if slot, alive := t.leases.FindEpoch(o.Epoch); alive {
+			t.decideOne(slot, o, &d)
 		}
 	}
-	d.decideProtected(&s)
-	return s.Decision
+
+	t.decideProtected(&d)
+	return d.Decision
 }
 
-// decideOne buries a suspect, or leaves the decision to the guard. A suspect that was
+// decideOne expires an overdue lease, or leaves the decision to the protector. A lease that was
 // renewed since it was listed is checked when it is due again.
-func (d *Tracker) decideOne(slot uint32, suspect Overdue, s *decision) {
-	ttl := d.leases.At(slot).TTL
-	switch at := d.expiryTime(slot, ttl); {
-	case at > s.now:
-		d.scheduleCheck(slot, at)
-	case suspect.Heard, d.sharesHold(slot, s.now):
-		d.scheduleCheck(slot, s.now+d.recheckAfter(slot, ttl))
-	case d.protector.protects(slot):
-		d.protector.due = append(d.protector.due, slot)
-	case s.decided >= s.limit:
-		d.scheduleCheck(slot, s.now+tickMS)
+func (t *Tracker) decideOne(slot uint32, overdue Overdue, d *decision) {
+	ttl := t.leases.At(slot).TTL
+	at := t.expiryTime(slot, ttl)
+
+	switch {
+	case at > d.now:
+		t.scheduleCheck(slot, at)
+	case overdue.Heard, t.sharesHold(slot, d.now):
+		t.scheduleCheck(slot, d.now+t.recheckAfter(slot, ttl))
+	case t.protector.protects(slot):
+		t.protector.due = append(t.protector.due, slot)
+	case d.decided >= d.limit:
+		t.scheduleCheck(slot, d.now+tickMS)
 	default:
-		d.addExpiration(slot, s)
+		t.addExpiration(slot, d)
 	}
+}
+
+// sharesHold reports whether a child must not expire by its own TTL, because its parent is held or
+// may be about to be.
+func (t *Tracker) sharesHold(slot uint32, now LeaseTime) bool {
+	child := t.leases.At(slot)
+	parent, alive := t.leases.ParentOf(child)
+	if !alive {
+		return false
+	}
+
+	if child.State == lease.Held || t.leases.At(parent).State == lease.Held {
+		return true
+	}
+	return t.protector.protects(parent) && *t.deadline(parent) <= now
 }
 
 // decideProtected decides about all protected leases that are due together. They are
 // postponed to the next tick while an earlier decision about protected leases has not been
 // applied, and if there are more than the limit.
-func (d *Tracker) decideProtected(s *decision) {
-	g := &d.protector
-	if len(g.due) == 0 {
+func (t *Tracker) decideProtected(d *decision) {
+	p := &t.protector
+	if len(p.due) == 0 {
 		return
 	}
-	defer g.resetCounts()
-	late := g.decisionPending(s.now, d.commits.decisionTimeout())
-	if !late {
-		g.countSilent(s.now, s.cluster)
+	defer p.resetCounts()
+
+	pending := p.decisionPending(d.now, t.commits.decisionTimeout())
+	if !pending {
+		p.countSilent(d.now, d.cluster)
 	}
-	before := s.decided
-	for _, slot := range g.due {
-		if late || s.decided >= s.limit {
-			d.scheduleCheck(slot, s.now+tickMS)
+
+	before := d.decided
+	for _, slot := range p.due {
+		if pending || d.decided >= d.limit {
+			t.scheduleCheck(slot, d.now+tickMS)
 			continue
 		}
-		switch g.decide(slot, s.cluster) {
+		switch p.decide(slot, d.cluster) {
 		case expires:
-			d.addExpiration(slot, s)
+			t.addExpiration(slot, d)
 		case holds:
-			d.addHeld(slot, s)
+			t.addHeld(slot, d)
 		case waits:
-			d.scheduleCheck(slot, s.now+g.scopeOf(g.serviceOf(slot)).recheckAfter())
+			t.scheduleCheck(slot, d.now+p.scopeOf(p.serviceOf(slot)).recheckAfter())
 		}
 	}
-	if s.decided > before {
-		g.awaitDecision(s.lastEpoch(), s.now)
+
+	if d.decided > before {
+		p.awaitDecision(d.lastEpoch(), d.now)
 	}
 }
 
-func (d *Tracker) addExpiration(slot uint32, s *decision) {
-	s.Expirations = append(s.Expirations, d.newExpiration(slot, s))
-	s.StallMS = max(s.StallMS, d.StallOf(slot))
+func (t *Tracker) addExpiration(slot uint32, d *decision) {
+	d.Expirations = append(d.Expirations, t.newExpiration(slot, d))
+	d.StallMS = max(d.StallMS, t.StallOf(slot))
 }
 
-// StallOf returns for how many milliseconds this node stalled since a lease was last renewed.
-func (d *Tracker) StallOf(slot uint32) uint32 {
-	return clampMS(d.pauses.stalledSince(d.lastRenewal(slot)))
+func (t *Tracker) addHeld(slot uint32, d *decision) {
+	h := d.holdOf(t.protector.scopeOf(t.protector.serviceOf(slot)))
+	h.Leases = append(h.Leases, t.newExpiration(slot, d))
 }
 
-func (d *Tracker) addHeld(slot uint32, s *decision) {
-	h := s.holdOf(d.protector.scopeOf(d.protector.serviceOf(slot)))
-	h.Leases = append(h.Leases, d.newExpiration(slot, s))
+// newExpiration returns the Expiration of a lease, and counts it as decided.
+func (t *Tracker) newExpiration(slot uint32, d *decision) Expiration {
+	d.decided++
+	l := t.leases.At(slot)
+	age := t.silentFor(slot, d)
+
+	return Expiration{
+		Epoch:     l.Epoch,
+		Seq:       l.Seq,
+		AgeMS:     clampMS(age),
+		OverdueMS: clampMS(max(0, age-LeaseTime(l.TTL))),
+	}
 }
 
-// newExpiration returns the Burial of a lease, and counts it as decided.
-func (d *Tracker) newExpiration(slot uint32, s *decision) Expiration {
-	s.decided++
-	l := d.leases.At(slot)
-	age := d.silentFor(slot, s)
-	return Expiration{Epoch: l.Epoch, Seq: l.Seq, AgeMS: clampMS(age), OverdueMS: clampMS(max(0, age-LeaseTime(l.TTL)))}
-}
-
-// lastRenewal returns when a lease was granted, renewed or loaded here.
-func (d *Tracker) lastRenewal(slot uint32) LeaseTime {
-	ttl := d.leases.At(slot).TTL
-	return d.deadlineAt(slot, d.now()) - LeaseTime(ttl)
-}
-
-// silentFor returns the time since the last renewal of a lease. It is for the certificate
+// silentFor returns the time since the last renewal of a lease. It is for the end record
 // only and decides nothing. The lease clock leaves out stalls, and all time before this
 // process began. So if the difference of the wall times is clearly longer, that is used.
-func (d *Tracker) silentFor(slot uint32, s *decision) LeaseTime {
-	counted := max(0, s.now-d.lastRenewal(slot))
-	stamped := LeaseTime(s.wall - d.leases.At(slot).Renewed)
+func (t *Tracker) silentFor(slot uint32, d *decision) LeaseTime {
+	counted := max(0, d.now-t.lastRenewal(slot))
+	stamped := LeaseTime(d.wall - t.leases.At(slot).Renewed)
 	if stamped > counted+clearlyMS {
 		return stamped
 	}
@@ -193,52 +180,22 @@ func (d *Tracker) silentFor(slot uint32, s *decision) LeaseTime {
 }
 
 // holdOf returns the Hold of a scope, which it adds if there is none. The pointer is valid until the next call.
-func (s *decision) holdOf(sc *scope) *Hold {
-	i := slices.IndexFunc(s.Holds, func(h Hold) bool { return h.NS == sc.NS && h.Service == sc.Service })
+func (d *decision) holdOf(s *scope) *Hold {
+	i := slices.IndexFunc(d.Holds, func(h Hold) bool { return h.NS == s.NS && h.Service == s.Service })
 	if i < 0 {
-		i = len(s.Holds)
-		s.Holds = append(s.Holds, sc.newHold())
+		i = len(d.Holds)
+		d.Holds = append(d.Holds, s.newHold())
 	}
-	return &s.Holds[i]
+	return &d.Holds[i]
 }
 
 // lastEpoch returns the epoch of the last decision to be applied.
-func (s *decision) lastEpoch() uint64 {
-	burials := s.Expirations
-	if n := len(s.Holds); n > 0 {
-		burials = s.Holds[n-1].Leases
+func (d *decision) lastEpoch() uint64 {
+	last := d.Expirations
+	if n := len(d.Holds); n > 0 {
+		last = d.Holds[n-1].Leases
 	}
-	return burials[len(burials)-1].Epoch
+	return last[len(last)-1].Epoch
 }
 
 func clampMS(t LeaseTime) uint32 { return uint32(min(t, math.MaxUint32)) }
-
-// Expiration is one lease of an Expire or a Hold, with the times that the judge measured on
-// its own lease clock.
-type Expiration struct {
-	Epoch, Seq uint64
-	AgeMS      uint32 // since the last acknowledged grant or renewal
-	OverdueMS  uint32 // AgeMS beyond the TTL
-}
-
-// ListOverdue returns the leases about which Due would decide now: all that a Protection
-// covers, and at most max others. The caller sets Heard for those with a waiting renewal,
-// for which it need not lock this replica, and passes the list to Due. The work is bounded,
-// so call it after every Tick. A caller may drop the list: its leases are suspects again
-// after half a second.
-func (d *Tracker) ListOverdue(mono time.Duration, max int) []Overdue {
-	contenders := d.ListOverdueContenders(mono, max)
-	return append(contenders, d.listOverdue(d.wheel, mono, max-len(contenders))...)
-}
-
-// ListOverdueContenders is Suspects for only the holders and waiters of locks.
-func (d *Tracker) ListOverdueContenders(mono time.Duration, max int) []Overdue {
-	return d.listOverdue(d.locks, mono, max)
-}
-
-// sharesHold reports whether a child must not expire by its own TTL, because its parent is held or
-// may be about to be.
-func (d *Tracker) sharesHold(slot uint32, now LeaseTime) bool {
-	parent, alive := d.leases.ParentOf(d.leases.At(slot))
-	return alive && (d.leases.At(slot).State == lease.Held || d.leases.At(parent).State == lease.Held || d.protector.protects(parent) && *d.deadline(parent) <= now)
-}

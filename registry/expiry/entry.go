@@ -10,65 +10,65 @@ import (
 // other methods of this file after the commands.
 
 // BeginEntry sets the time of the grants and renewals that follow. isNew is false in a replay.
-func (d *Tracker) BeginEntry(mono time.Duration, isNew bool) {
-	d.present = d.Read(mono)
+func (t *Tracker) BeginEntry(mono time.Duration, isNew bool) {
+	t.present = t.Read(mono)
 	if isNew {
-		d.lastEntry = d.present
-		d.applied = d.clock.read(mono)
+		t.lastEntry = t.present
+		t.applied = t.clock.read(mono)
 	}
 }
 
-// NoteServe is called for every Serve that took effect. This node begins to judge if the
+// NoteServe is called for every Serve that took effect. This node begins to serve if the
 // Serve is its own and of the term in which it leads.
-func (d *Tracker) NoteServe(term uint64, proposer string) {
-	o := &d.role
-	if proposer != d.node || term != o.led || term == 0 || o.serving && o.term == term {
+func (t *Tracker) NoteServe(term uint64, proposer string) {
+	r := &t.role
+	if proposer != t.node || term != r.led || term == 0 {
 		return
 	}
-	o.term, o.serving, o.since = term, true, d.present
-	d.storm.interrupt(d.present)
+	if r.serving && r.term == term {
+		return
+	}
+
+	r.term = term
+	r.serving = true
+	r.since = t.present
+	t.storm.interrupt(t.present)
 }
 
-// NoteExpired counts a lease that has expired towards the Protection of its scope. It must not have been a contender.
-func (d *Tracker) NoteExpired(l *lease.Lease) {
+// NoteExpired counts a lease that has expired towards the Protection of its scope. It must not have
+// been a contender.
+func (t *Tracker) NoteExpired(l *lease.Lease) {
 	if !l.IsProtectable() {
 		return
 	}
-	if s := d.protector.scopeOf(serviceName{l.NS, l.Spec.Service}); s != nil {
-		s.expired.add(d.core.ClusterMS)
+	if s := t.protector.scopeOf(serviceName{l.NS, l.Spec.Service}); s != nil {
+		s.expired.add(t.core.ClusterMS)
 	}
 }
 
 // NoteApplied notes that a part of a Decision was applied, with or without an effect.
-func (d *Tracker) NoteApplied(part []Expiration) {
-	if len(part) > 0 && part[len(part)-1].Epoch == d.protector.awaited {
-		d.protector.awaited = 0
+func (t *Tracker) NoteApplied(part []Expiration) {
+	if len(part) > 0 && part[len(part)-1].Epoch == t.protector.awaited {
+		t.protector.awaited = 0
 	}
 }
 
 // NoteHoldBegun notes that a hold has begun.
-func (d *Tracker) NoteHoldBegun() { d.takeovers.holdAt = d.present }
+func (t *Tracker) NoteHoldBegun() { t.takeovers.holdAt = t.present }
 
 // RequestsTimeOut reports whether commits are so slow that requests time out. Then call NoteRetry.
-func (d *Tracker) RequestsTimeOut() bool { return d.commits.delay() >= timeoutDelayMS }
+func (t *Tracker) RequestsTimeOut() bool { return t.commits.delay() >= timeoutDelayMS }
 
 // NoteRetry postpones the expiry of a lease whose renewal was repeated. A holder that gets no
 // acknowledgement retries the same seq, which renews nothing, but the holder is not silent and
 // the fault is the cluster's. Its next retry waits on a follower and again on the leader, so the
 // lease gets the delay twice.
-func (d *Tracker) NoteRetry(epoch uint64) {
-	slot, alive := d.leases.FindEpoch(epoch)
+func (t *Tracker) NoteRetry(epoch uint64) {
+	slot, alive := t.leases.FindEpoch(epoch)
 	if !alive {
 		return
 	}
-	if l := d.leases.At(slot); !l.FollowsParent() {
-		d.scheduleCheck(slot, d.present+LeaseTime(l.TTL)+2*d.commits.delay())
+	if l := t.leases.At(slot); !l.FollowsParent() {
+		t.scheduleCheck(slot, t.present+LeaseTime(l.TTL)+2*t.commits.delay())
 	}
-}
-
-// Loaded gives every loaded lease that is not pinged a fresh TTL.
-func (d *Tracker) Loaded() {
-	d.leases.Each(func(slot uint32, l *lease.Live) { d.startLoaded(slot, l.TTL) })
-	d.applied = d.clock.now
-	d.lastEntry = d.now()
 }

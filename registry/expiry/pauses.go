@@ -6,26 +6,25 @@ import (
 	"time"
 )
 
-// pauses records when the judge must not bury, whatever the deadlines say: during a stall
-// (this process did not run) and an obstruction (this leader kept its clients from
-// renewing). When a pause ends, every lease gets a grace of T/2; see
-// Deadlines.expiryTime.
+// pauses records when no lease may expire, whatever the deadlines say: during a stall
+// (this process did not run) and a commit stall (this leader kept its clients from
+// renewing). When a pause ends, every lease gets a grace of T/2; see Tracker.expiryTime.
 type pauses struct {
 	graceFrom       LeaseTime // when the last pause ended
 	recent          []stall   // the last pauses, oldest first, at most stallsKept
 	total           LeaseTime // length of all pauses that have ended
-	ticksUntilTrust int       // how many more ticks have to be on time before the next burial
-	lateTicks       int       // late ticks since the judge could last bury
+	ticksUntilTrust int       // how many more ticks have to be on time before the next expiration
+	lateTicks       int       // late ticks since leases could last expire
 	commitsStalled  bool
-	since           LeaseTime // lease clock when the obstruction began
-	lost            LeaseTime // length of all earlier obstructions
+	since           LeaseTime // lease clock when the commit stall began
+	lost            LeaseTime // length of all earlier commit stalls
 }
 
 // stallsKept is how many stalls are remembered for end records. If a lease stayed silent
 // through more, its record leaves out the oldest.
 const stallsKept = 1024
 
-// stall is a stall or an obstruction that has ended.
+// stall is a stall or a commit stall that has ended.
 type stall struct {
 	end    LeaseTime
 	before LeaseTime // pauses.total before this stall
@@ -33,73 +32,84 @@ type stall struct {
 
 func newPauses() pauses { return pauses{graceFrom: longAgo} }
 
-// noteStall notes that a stall or an obstruction has ended.
-func (f *pauses) noteStall(now, took LeaseTime) {
-	f.graceFrom = now
-	if len(f.recent) == stallsKept {
-		f.recent = slices.Delete(f.recent, 0, 1)
+// noteStall notes that a stall or a commit stall has ended.
+func (p *pauses) noteStall(now, took LeaseTime) {
+	p.graceFrom = now
+	if len(p.recent) == stallsKept {
+		p.recent = slices.Delete(p.recent, 0, 1)
 	}
-	f.recent = append(f.recent, stall{now, f.total})
-	f.total += took
+	p.recent = append(p.recent, stall{end: now, before: p.total})
+	p.total += took
 }
 
 // stalledSince returns the total length of the stalls that ended after a time.
-func (f *pauses) stalledSince(time LeaseTime) LeaseTime {
-	i := sort.Search(len(f.recent), func(i int) bool { return f.recent[i].end > time })
-	if i == len(f.recent) {
+func (p *pauses) stalledSince(after LeaseTime) LeaseTime {
+	i := sort.Search(len(p.recent), func(i int) bool { return p.recent[i].end > after })
+	if i == len(p.recent) {
 		return 0
 	}
-	return f.total - f.recent[i].before
+	return p.total - p.recent[i].before
 }
 
 // noteLateTick notes a tick that was late, but not by enough for a stall. After many of
-// them the judge may bury again; else a process whose ticks are always late never could.
-func (f *pauses) noteLateTick() {
-	if f.ticksUntilTrust == 0 {
+// them leases may expire again; else they never would in a process whose ticks are always late.
+func (p *pauses) noteLateTick() {
+	if p.ticksUntilTrust == 0 {
 		return
 	}
-	f.lateTicks++
-	if f.ticksUntilTrust = trustAfter; f.lateTicks >= trustLate {
-		f.ticksUntilTrust, f.lateTicks = 0, 0
+
+	p.lateTicks++
+	p.ticksUntilTrust = trustAfter
+	if p.lateTicks >= trustLate {
+		p.ticksUntilTrust = 0
+		p.lateTicks = 0
 	}
 }
 
 // noteTickOnTime notes a tick on time.
-func (f *pauses) noteTickOnTime() {
-	if f.ticksUntilTrust = max(0, f.ticksUntilTrust-1); f.ticksUntilTrust == 0 {
-		f.lateTicks = 0
+func (p *pauses) noteTickOnTime() {
+	p.ticksUntilTrust = max(0, p.ticksUntilTrust-1)
+	if p.ticksUntilTrust == 0 {
+		p.lateTicks = 0
 	}
 }
 
-func (f *pauses) mayExpire() bool { return f.ticksUntilTrust == 0 && !f.commitsStalled }
+func (p *pauses) mayExpire() bool { return p.ticksUntilTrust == 0 && !p.commitsStalled }
 
-// withoutCommitStalls subtracts the time of obstructions from a reading of the lease
+// withoutCommitStalls subtracts the time of commit stalls from a reading of the lease
 // clock.
-func (f *pauses) withoutCommitStalls(clock LeaseTime) LeaseTime {
-	if f.commitsStalled {
-		clock = f.since
+func (p *pauses) withoutCommitStalls(clock LeaseTime) LeaseTime {
+	if p.commitsStalled {
+		clock = p.since
 	}
-	return clock - f.lost
+	return clock - p.lost
 }
 
 // noteCommitStall notes whether this leader keeps its clients from renewing, as of a
 // reading of the lease clock.
-func (d *Tracker) noteCommitStall(clock LeaseTime, obstructed bool) {
-	f := &d.pauses
+func (t *Tracker) noteCommitStall(clock LeaseTime, stalled bool) {
+	p := &t.pauses
 	switch {
-	case obstructed == f.commitsStalled:
-	case obstructed:
-		f.commitsStalled, f.since = true, clock
+	case stalled == p.commitsStalled:
+	case stalled:
+		p.commitsStalled = true
+		p.since = clock
 	default:
-		took := clock - f.since
-		f.commitsStalled, f.lost = false, f.lost+took
-		f.noteStall(f.withoutCommitStalls(clock), took)
+		took := clock - p.since
+		p.commitsStalled = false
+		p.lost += took
+		p.noteStall(p.withoutCommitStalls(clock), took)
 	}
 }
 
 // SetCommitStall says whether this leader keeps its clients from renewing now, because its oldest
-// proposal waits too long or it refuses renewals. Meanwhile no lease is buried, and the time
+// proposal waits too long or it refuses renewals. Meanwhile no lease expires, and the time
 // does not count against leases. Afterwards every lease gets a grace of T/2.
-func (d *Tracker) SetCommitStall(mono time.Duration, obstructed bool) {
-	d.noteCommitStall(d.Clock(mono), obstructed)
+func (t *Tracker) SetCommitStall(mono time.Duration, stalled bool) {
+	t.noteCommitStall(t.Clock(mono), stalled)
+}
+
+// StallOf returns for how many milliseconds this node stalled since a lease was last renewed.
+func (t *Tracker) StallOf(slot uint32) uint32 {
+	return clampMS(t.pauses.stalledSince(t.lastRenewal(slot)))
 }

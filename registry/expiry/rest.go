@@ -2,7 +2,7 @@ package expiry
 
 import "time"
 
-// RestEvery replaces TickEvery when [Replica.Rest] allows it.
+// RestEvery replaces TickEvery when [Tracker.Rest] allows it.
 const RestEvery = 100 * time.Millisecond
 
 const (
@@ -19,25 +19,27 @@ const (
 // Rest reports whether nothing falls due here within RestEvery. Call it after Tick, and after the
 // decisions of that tick. If it returns true, the next Tick may take that long without being late.
 // needsEntry reports whether the state machine has work at a time.
-func (d *Tracker) Rest(mono time.Duration, needsEntry func(mono time.Duration) bool) bool {
-	if mono < d.clock.waryUntil || d.wheel.Len()+d.locks.Len() > maxRestingLeases {
+func (t *Tracker) Rest(mono time.Duration, needsEntry func(mono time.Duration) bool) bool {
+	if mono < t.clock.waryUntil || t.wheel.Len()+t.locks.Len() > maxRestingLeases {
 		return false
 	}
-	if d.role.serving {
-		ping, hasPings := d.pings.Min()
-		if d.now() < d.busyUntil || !d.mayDecide(mono) || d.commits.delay() > 0 || needsEntry(mono+RestEvery) ||
-			hasPings && ping.at <= d.clusterTime(d.now())+noticeMS {
-			return false
-		}
+	if t.role.serving && t.leaderHasWork(mono, needsEntry) {
+		return false
 	}
-	d.clock.rest = RestEvery - TickEvery
+
+	t.clock.rest = RestEvery - TickEvery
 	return true
 }
 
-// scheduleExpiry is scheduleCheck for the time at which a silent lease expires.
-func (d *Tracker) scheduleExpiry(slot uint32, at LeaseTime) {
-	if at > d.now()+noticeMS {
-		at -= noticeMS
+// leaderHasWork reports whether a serving leader needs its ticks within the next RestEvery.
+func (t *Tracker) leaderHasWork(mono time.Duration, needsEntry func(mono time.Duration) bool) bool {
+	if t.now() < t.busyUntil || !t.mayDecide(mono) || t.commits.delay() > 0 {
+		return true
 	}
-	d.scheduleCheck(slot, at)
+	if needsEntry(mono + RestEvery) {
+		return true
+	}
+
+	ping, hasPings := t.pings.Min()
+	return hasPings && ping.at <= t.clusterTime(t.now())+noticeMS
 }

@@ -13,17 +13,19 @@ type expiryShares struct {
 // take counts a due lease, and reports whether it is within the share of its group.
 func (s *expiryShares) take(group uint32, now LeaseTime) bool {
 	if second := now / 1000; second != s.second || s.byGroup == nil {
-		s.second, s.byGroup = second, make(map[uint32]int)
+		s.second = second
+		s.byGroup = make(map[uint32]int)
 	}
+
 	s.byGroup[group]++
 	return s.byGroup[group] <= expiryShare
 }
 
-// park queues a due lease for Suspects. Protected leases keep their order: the guard would let those
+// park queues a due lease for ListOverdue. Protected leases keep their order: the protector would let those
 // that went ahead expire before it has counted the rest.
-func (d *Tracker) park(slot uint32) {
-	w := d.wheelOf(slot)
-	if w != d.locks && !d.protector.protects(slot) && d.shares.take(d.leases.At(slot).Group, d.now()) {
+func (t *Tracker) park(slot uint32) {
+	w := t.wheelOf(slot)
+	if w != t.locks && !t.protector.protects(slot) && t.shares.take(t.leases.At(slot).Group, t.now()) {
 		w.ParkAhead(slot)
 	} else {
 		w.Park(slot)

@@ -6,91 +6,91 @@ import (
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
-// When a node goes away, its clients connect again at once, and stand in a queue that the leader
-// cannot see: for handshakes on a node, or in a proxy. The leader sees only that devices return late.
-// While they do, it takes the devices that it has not heard from to be further back in that queue.
+// A reconnect storm begins when a node goes away. Its clients connect again at once, and wait in a queue
+// that the leader cannot see: for handshakes on a node, or in a proxy. The leader sees only that devices
+// return late. While they do, it assumes that the silent devices are further back in that queue.
 
 const (
-	// minStormOwners is how many owners must return late to be a crowd. One person's tabs share a bad link.
+	// minStormOwners is how many owners must return late to be a storm. One person's tabs share a bad link.
 	minStormOwners = 3
-	// maxStormSilenceMS is the longest silence under one leader that a crowd can explain.
+	// maxStormSilenceMS is the longest silence under one leader that a storm can explain.
 	maxStormSilenceMS = 120_000
 )
 
 // storm tracks the devices that return after an interruption: a change of leader, or the loss of a follower.
 type storm struct {
 	interrupted LeaseTime // when the last interruption was; longAgo on a node that does not serve
-	lateOwners  []string  // who has returned late since then, at most minStormOwners
+	lateOwners  []string  // the owners that have returned late since then, at most minStormOwners
 	until       LeaseTime // devices that have not returned wait until then
 }
 
 func newStorm() storm { return storm{interrupted: longAgo, until: longAgo} }
 
-// interrupt starts to count late owners anew. A crowd that is still returning keeps its time.
-func (c *storm) interrupt(now LeaseTime) {
-	c.interrupted = now
-	c.lateOwners = nil
+// interrupt restarts the count of late owners. A storm in progress keeps its time.
+func (s *storm) interrupt(now LeaseTime) {
+	s.interrupted = now
+	s.lateOwners = nil
 }
 
-// noteLate counts a late return. If there is a crowd, its next device may take until next.
-func (c *storm) noteLate(owner string, next LeaseTime) {
-	if len(c.lateOwners) < minStormOwners && !slices.Contains(c.lateOwners, owner) {
-		c.lateOwners = append(c.lateOwners, owner)
+// noteLate counts a late return. If there is a storm, its next device may take until next.
+func (s *storm) noteLate(owner string, next LeaseTime) {
+	if len(s.lateOwners) < minStormOwners && !slices.Contains(s.lateOwners, owner) {
+		s.lateOwners = append(s.lateOwners, owner)
 	}
-	if len(c.lateOwners) == minStormOwners {
-		c.until = max(c.until, next)
+	if len(s.lateOwners) == minStormOwners {
+		s.until = max(s.until, next)
 	}
 }
 
 // noteReturn looks at a renewal before it changes its lease, and counts it if a device has returned late.
-func (d *Tracker) noteReturn(slot uint32) {
-	if d.present > d.storm.interrupted+maxStormSilenceMS {
+func (t *Tracker) noteReturn(slot uint32) {
+	if t.present > t.storm.interrupted+maxStormSilenceMS {
 		return // the usual case, which must be cheap
 	}
 
-	l := d.leases.At(slot)
-	if !d.isAwaitedDevice(slot, l) {
+	l := t.leases.At(slot)
+	if !t.isAwaitedDevice(slot, l) {
 		return
 	}
 
-	silence := d.present - d.silentSince(slot)
+	silence := t.present - t.silentSince(slot)
 	if silence > lateAfter(l) && silence <= maxStormSilenceMS {
 		// The longer a queue lasts, the longer it can seem to stand still: clients back off,
 		// and the handshakes that they have given up take turns too.
 		wait := max(LeaseTime(l.TTL), silence)
-		d.storm.noteLate(l.Relations().Owner, d.present+wait)
+		t.storm.noteLate(l.Relations().Owner, t.present+wait)
 	}
 }
 
-// waitForStorm returns when a lease may expire. due is when it would expire without a crowd.
-func (d *Tracker) waitForStorm(slot uint32, due LeaseTime) LeaseTime {
-	if d.storm.until <= due {
+// waitForStorm returns when a lease may expire. due is when it would expire without a storm.
+func (t *Tracker) waitForStorm(slot uint32, due LeaseTime) LeaseTime {
+	if t.storm.until <= due {
 		return due
 	}
 
-	l := d.leases.At(slot)
-	isProtected := d.protector.protects(slot) // then it must fall due, to count towards its scope's threshold
-	waits := d.isAwaitedDevice(slot, l) && !isProtected && !d.needsPromptExpiry(l)
+	l := t.leases.At(slot)
+	isProtected := t.protector.protects(slot) // then it must fall due, to count towards its scope's threshold
+	waits := t.isAwaitedDevice(slot, l) && !isProtected && !t.needsPromptExpiry(l)
 	if !waits {
 		return due
 	}
 
-	limit := d.silentSince(slot) + maxStormSilenceMS
-	return max(due, min(d.storm.until, limit))
+	limit := t.silentSince(slot) + maxStormSilenceMS
+	return max(due, min(t.storm.until, limit))
 }
 
 // isAwaitedDevice reports whether a lease is a device that has not been renewed since the last interruption.
-func (d *Tracker) isAwaitedDevice(slot uint32, l *lease.Live) bool {
-	if d.lastRenewal(slot) > d.storm.interrupted || l.IsContender() || l.FollowsParent() {
+func (t *Tracker) isAwaitedDevice(slot uint32, l *lease.Live) bool {
+	if t.lastRenewal(slot) > t.storm.interrupted || l.IsContender() || l.FollowsParent() {
 		return false
 	}
-	ties := l.Relations()
-	return ties.IsDevice()
+	relations := l.Relations()
+	return relations.IsDevice()
 }
 
 // silentSince returns when this leader began to wait for the next renewal of a lease.
-func (d *Tracker) silentSince(slot uint32) LeaseTime {
-	return max(d.lastRenewal(slot), d.role.since)
+func (t *Tracker) silentSince(slot uint32) LeaseTime {
+	return max(t.lastRenewal(slot), t.role.since)
 }
 
 // lateAfter returns the silence after which a renewal is late: T/6 beyond the holder's usual interval.
@@ -113,18 +113,18 @@ func lateAfter(l *lease.Live) LeaseTime {
 
 // needsPromptExpiry reports whether an alert or a load balancer waits for the end of a device, or of one of
 // the children that end with it.
-func (d *Tracker) needsPromptExpiry(device *lease.Live) bool {
-	found := d.isDeclaredOrServes(device)
-	d.leases.VisitChildren(device.Epoch, func(slot uint32) bool {
-		found = found || d.isDeclaredOrServes(d.leases.At(slot))
+func (t *Tracker) needsPromptExpiry(device *lease.Live) bool {
+	found := t.isDeclaredOrServes(device)
+	t.leases.VisitChildren(device.Epoch, func(slot uint32) bool {
+		found = found || t.isDeclaredOrServes(t.leases.At(slot))
 		return !found
 	})
 	return found
 }
 
 // isDeclaredOrServes reports whether a lease has a declared id, or is an address of a service.
-func (d *Tracker) isDeclaredOrServes(l *lease.Live) bool {
-	group := d.leases.Group(l.Group)
+func (t *Tracker) isDeclaredOrServes(l *lease.Live) bool {
+	group := t.leases.Group(l.Group)
 	serves := group.Service != "" && l.Packed.Details().HasAddress()
-	return serves || d.declarations.IsDeclared(group.NS(), l.ID())
+	return serves || t.declarations.IsDeclared(group.NS(), l.ID())
 }

@@ -44,7 +44,7 @@ type takeover struct {
 
 func newTakeovers() takeovers { return takeovers{byEpoch: map[uint64]takeover{}, holdAt: longAgo} }
 
-func (ts *takeovers) add(epoch uint64, t takeover) {
+func (ts *takeovers) add(epoch uint64, note takeover) {
 	if len(ts.epochs) < maxTakeovers {
 		ts.epochs = append(ts.epochs, epoch)
 	} else {
@@ -52,72 +52,66 @@ func (ts *takeovers) add(epoch uint64, t takeover) {
 		ts.epochs[ts.oldest] = epoch
 		ts.oldest = (ts.oldest + 1) % maxTakeovers
 	}
-	ts.byEpoch[epoch] = t
+	ts.byEpoch[epoch] = note
 }
 
 // NoteTakeover is called before a grant replaces the lease in slot. holderLives says that its
 // holder is known to be alive.
-func (d *Tracker) NoteTakeover(slot uint32, holderLives bool) {
-	l := d.leases.At(slot)
+func (t *Tracker) NoteTakeover(slot uint32, holderLives bool) {
+	l := t.leases.At(slot)
 	if l.IsPinged() || l.Relations().Owner != "" { // people and devices register again whenever they reconnect
 		return
 	}
 
-	t := takeover{at: d.present, fate: FateUnknown}
+	note := takeover{at: t.present, fate: FateUnknown}
 	switch {
 	case holderLives:
-		t.fate = FateAlive
-	case sendsHeartbeats(l) && !d.protector.isHolding(d.protector.serviceOf(slot)):
-		t.fate = FatePending
-		t.renewedAt = d.lastRenewal(slot)
+		note.fate = FateAlive
+	case sendsHeartbeats(l) && !t.protector.isHolding(t.protector.serviceOf(slot)):
+		note.fate = FatePending
+		note.renewedAt = t.lastRenewal(slot)
 	}
-	d.takeovers.add(l.Epoch, t)
+	t.takeovers.add(l.Epoch, note)
 }
 
 func sendsHeartbeats(l *lease.Live) bool { return l.Seq > 0 && !l.FollowsParent() }
 
 // NoteRefusal is called when a request is refused because its epoch has ended.
-func (d *Tracker) NoteRefusal(epoch uint64) {
-	if t, known := d.takeovers.byEpoch[epoch]; known {
-		t.fate = FateAlive
-		d.takeovers.byEpoch[epoch] = t
+func (t *Tracker) NoteRefusal(epoch uint64) {
+	if note, known := t.takeovers.byEpoch[epoch]; known {
+		note.fate = FateAlive
+		t.takeovers.byEpoch[epoch] = note
 	}
-}
-
-// isHolding reports whether protection holds the overdue leases of a service.
-func (g *protector) isHolding(name serviceName) bool {
-	h := g.leases.HoldOf(name.ns, name.service)
-	return h != nil && !h.HasEnded(g.core.ClusterMS)
 }
 
 // FateOf returns the fate of the holder of an epoch that was taken over. Only the serving leader finds that a holder
 // was killed.
-func (d *Tracker) FateOf(epoch uint64, mono time.Duration) Fate {
-	t := d.takeovers.byEpoch[epoch]
-	if t.fate != FatePending {
-		return t.fate
+func (t *Tracker) FateOf(epoch uint64, mono time.Duration) Fate {
+	note := t.takeovers.byEpoch[epoch]
+	if note.fate != FatePending {
+		return note.fate
 	}
 
-	ended, isKept := d.ends.EndRecordOf(epoch) // without it, a refusal goes unnoticed
-	if !isKept || !d.wasReachableSince(t.renewedAt) || d.takeovers.holdAt >= t.renewedAt {
+	ended, isKept := t.ends.EndRecordOf(epoch) // without it, a refusal goes unnoticed
+	if !isKept || !t.wasReachableSince(note.renewedAt) || t.takeovers.holdAt >= note.renewedAt {
 		return FateUnknown
 	}
 
 	ttl := LeaseTime(ended.TTL)
-	due := max(t.at+ttl+margin(ended.TTL), d.pauses.graceFrom+ttl/2) + d.commits.delay()
-	if !d.mayDecide(mono) || d.Read(mono) < due {
+	due := max(note.at+ttl+margin(ended.TTL), t.pauses.graceFrom+ttl/2) + t.commits.delay()
+	if !t.mayDecide(mono) || t.Read(mono) < due {
 		return FatePending
 	}
 	return FateKilled
 }
 
 // wasReachableSince reports whether this node has served as the leader since a renewal, without a long pause. Otherwise
-// the holder may have stopped cleanly while nobody could take its leave.
-func (d *Tracker) wasReachableSince(renewedAt LeaseTime) bool {
+// the holder may have stopped cleanly while no leader could receive its leave.
+func (t *Tracker) wasReachableSince(renewedAt LeaseTime) bool {
 	// A lease that was loaded counts as renewed up to TickCap later.
-	servedAt := d.role.since + LeaseTime(TickCap/time.Millisecond)
-	if !d.role.serving || renewedAt <= servedAt {
+	servedAt := t.role.since + LeaseTime(TickCap/time.Millisecond)
+	if !t.role.serving || renewedAt <= servedAt {
 		return false
 	}
-	return d.pauses.stalledSince(renewedAt) <= clearlyMS
+	return t.pauses.stalledSince(renewedAt) <= clearlyMS
 }

@@ -21,7 +21,8 @@ func newWindow(length time.Duration) window {
 func (w *window) slide(ms uint64) {
 	to := ms / w.part
 	if to > w.newest+windowParts {
-		w.newest, w.counts = to, [windowParts + 1]int{}
+		w.newest = to
+		w.counts = [windowParts + 1]int{}
 	}
 	for w.newest < to {
 		w.newest++

@@ -11,14 +11,18 @@ func (w *Wheel) link(item uint32, to int) {
 	if w.nodes[item>>chunkBits] == nil {
 		w.nodes[item>>chunkBits] = new([chunkSize]node)
 	}
+
 	n, l := w.node(item), &w.lists[to]
-	n.list, n.prev, n.next = uint16(to)+1, l.tail, 0
+	n.list = uint16(to) + 1
+	n.prev = l.tail
+	n.next = 0
 	if l.tail == 0 {
 		l.head = item + 1
 	} else {
 		w.node(l.tail - 1).next = item + 1
 	}
 	l.tail = item + 1
+
 	if to < firedList {
 		w.length++
 	}
@@ -32,6 +36,7 @@ func (w *Wheel) unlink(item uint32) {
 	n := w.node(item)
 	from := int(n.list) - 1
 	l := &w.lists[from]
+
 	if n.prev == 0 {
 		l.head = n.next
 	} else {
@@ -43,6 +48,7 @@ func (w *Wheel) unlink(item uint32) {
 		w.node(n.next - 1).prev = n.prev
 	}
 	n.list = 0
+
 	if from < firedList {
 		w.length--
 	}

@@ -87,7 +87,8 @@ func (w *Wheel) Fired() (item uint32, ok bool) { return w.popFirst(firedList) }
 
 // Parked removes and returns the item that was parked first, by ParkAhead or else by Park.
 func (w *Wheel) Parked() (item uint32, ok bool) {
-	if item, ok = w.popFirst(aheadList); ok {
+	item, ok = w.popFirst(aheadList)
+	if ok {
 		return item, true
 	}
 	return w.popFirst(parkedList)
