@@ -37,11 +37,6 @@ type listOf struct {
 	listing
 }
 
-// Listed returns how many devices or people of a namespace are online, or offline.
-func (r *Reader) Listed(ns string, devices, online bool) int {
-	return r.listed[listOf{ns, listingOf(devices, online)}]
-}
-
 func newNameOrder() ordered.Set[*Owner] {
 	return ordered.New(32, func(a, b *Owner) bool {
 		if a.ns != b.ns {
@@ -51,13 +46,13 @@ func newNameOrder() ordered.Set[*Owner] {
 	})
 }
 
-// NoteStatus records the status that the devices of an owner have.
-func (t *Table) NoteStatus(o *Owner, status lease.Status) {
+// noteStatus records the status that the devices of an owner have.
+func (t *Table) noteStatus(o *Owner, status lease.Status) {
 	o.invisible = status == lease.StatusInvisible
 	t.relist(o)
 }
 
-// relist must follow every change of an owner's devices, status or sighting.
+// relist must follow every change of an owner's devices, status or last-seen time.
 func (t *Table) relist(o *Owner) {
 	to := unlisted
 	if online := len(o.Devices) > 0 && !o.invisible; online || o.LastSeen() != 0 {
@@ -66,23 +61,28 @@ func (t *Table) relist(o *Owner) {
 	if to == o.listed {
 		return
 	}
+
 	if o.listed != unlisted {
 		t.lists[o.listed].Delete(o)
 		from := listOf{o.ns, o.listed}
-		if t.listed[from]--; t.listed[from] == 0 {
+		t.listed[from]--
+		if t.listed[from] == 0 {
 			delete(t.listed, from)
 		}
 	}
-	if o.listed = to; to != unlisted {
+
+	o.listed = to
+	if to != unlisted {
 		t.lists[to].ReplaceOrInsert(o)
 		t.listed[listOf{o.ns, to}]++
 	}
 }
 
-// Names returns, in order, up to limit online or offline devices or people of a namespace whose names have a
+// listedNames returns, in order, up to limit online or offline devices or people of a namespace whose names have a
 // prefix and come after a name.
-func (r *Reader) Names(ns, prefix, after string, devices, online bool, limit int) (names []string) {
-	r.lists[listingOf(devices, online)].AscendGreaterOrEqual(&Owner{ns: ns, name: max(prefix, after+"\x00")}, func(o *Owner) bool {
+func (r *Reader) listedNames(ns, prefix, after string, devices, online bool, limit int) (names []string) {
+	first := &Owner{ns: ns, name: max(prefix, after+"\x00")}
+	r.lists[listingOf(devices, online)].AscendGreaterOrEqual(first, func(o *Owner) bool {
 		if len(names) >= limit || o.ns != ns || !strings.HasPrefix(o.name, prefix) {
 			return false
 		}

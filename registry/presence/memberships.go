@@ -28,19 +28,25 @@ func (t *Table) ordersMeta(spec *lease.Spec) bool {
 	return spec.Owner != "" && spec.Service != "" && t.core.Rules >= core.MetaOrderRules
 }
 
-// LeasesOf returns the leases of a member, without the one whose epoch is except; 0 leaves out none.
+// leasesOfMember returns the leases of a member, without the one whose epoch is except; 0 leaves out none.
 // complete is false if the member has more than maxSiblings.
-func (t *Table) leasesOfMember(who member, except uint64) (found []lease.Lease, complete bool) {
-	group, exists := t.leases.FindGroup(who.ns, who.room)
-	o := t.Find(who.ns, who.owner)
-	switch n := t.LeasesIn(group, o); {
+func (t *Table) leasesOfMember(m member, except uint64) (found []lease.Lease, complete bool) {
+	group, exists := t.leases.FindGroup(m.ns, m.room)
+	o := t.Find(m.ns, m.owner)
+	n := t.leasesIn(group, o)
+	switch {
 	case !exists, n == 0, n == 1 && except != 0:
 		return nil, true
 	case n > maxSiblings:
 		return nil, false
 	}
+
 	for _, slot := range t.LeasesOf(o) {
-		if l := t.leases.At(slot); l.Group == group && l.Epoch != except && (l.IsPersonal() || t.core.Rules < core.RoomRules) {
+		l := t.leases.At(slot)
+		if l.Group != group || l.Epoch == except {
+			continue
+		}
+		if l.IsPersonal() || t.core.Rules < core.RoomRules {
 			found = append(found, t.leases.Copy(slot))
 		}
 	}
@@ -52,11 +58,13 @@ func (t *Table) WriteGrantedMeta(ns string, spec *lease.Spec, epoch uint64, when
 	if !t.ordersMeta(spec) || len(spec.Meta) == 0 {
 		return
 	}
+
 	l := lease.Lease{NS: ns, Spec: *spec, Epoch: epoch, GrantedAt: t.core.Wall}
 	var others []lease.Lease
 	if when != nil || spec.Parent.SameOwner {
 		others, _ = t.leasesOfMember(memberOf(&l), 0)
 	}
+
 	t.writeMeta(&l, metaWrites{}, others, when, epoch)
 	*spec = l.Spec
 	if len(others) > 0 {
@@ -71,6 +79,7 @@ func (t *Table) writeMeta(l *lease.Lease, kept metaWrites, others []lease.Lease,
 	if when != nil {
 		w.seq = when.Seq
 	}
+
 	for _, p := range l.Spec.Meta {
 		wall, restored := when.timeOf(p.Key, now)
 		k := metaWrite{Pair: p, wall: wall, revision: revision}
@@ -81,6 +90,7 @@ func (t *Table) writeMeta(l *lease.Lease, kept metaWrites, others []lease.Lease,
 		}
 		w.keys = append(w.keys, k)
 	}
+
 	latest.add(w.keys)
 	w.store(l, latest)
 }
@@ -92,13 +102,19 @@ type MetaPatch struct {
 	Written  *Written         // or nil
 }
 
+// writes reports whether the patch sets or removes a key.
+func (p MetaPatch) writes(key string) bool {
+	return p.Replaces || p.Merge != nil && p.Merge.Names(key)
+}
+
 // WritePatchedMeta records the writes of a Patch in the patched lease, with the next revision. It reports whether
 // watchers need an event, which they also do if only the merged meta changes.
-func (t *Table) WritePatchedMeta(c MetaPatch, before, after *lease.Lease) (visible bool) {
+func (t *Table) WritePatchedMeta(patch MetaPatch, before, after *lease.Lease) (visible bool) {
 	if !t.ordersMeta(&before.Spec) {
 		return !lease.SameContent(before, after)
 	}
-	when := c.Written
+
+	when := patch.Written
 	kept := writesOf(before)
 	if when != nil && when.Seq < kept.seq {
 		after.Spec.Meta = before.Spec.Meta
@@ -107,25 +123,36 @@ func (t *Table) WritePatchedMeta(c MetaPatch, before, after *lease.Lease) (visib
 	if when == nil && !isTab(before) && lease.SameContent(before, after) {
 		return false
 	}
-	kept.keys = slices.DeleteFunc(kept.keys, func(k metaWrite) bool { return c.Replaces || c.Merge != nil && c.Merge.Names(k.Key) })
-	others, complete := []lease.Lease(nil), true
+
+	kept.keys = slices.DeleteFunc(kept.keys, func(k metaWrite) bool { return patch.writes(k.Key) })
+	var others []lease.Lease
+	complete := true
 	if when != nil || isTab(before) {
 		others, complete = t.leasesOfMember(memberOf(before), before.Epoch)
 	}
 	t.writeMeta(after, kept, others, when, t.core.Revision+1)
 
 	// A lease whose meta changes becomes the newest, so the others can keep what they show. That saves an event for each.
-	if len(others) > 0 && (slices.Equal(before.Spec.Meta, after.Spec.Meta) || c.Merge == nil || len(c.Merge.Remove) > 0) {
+	onlySetsKeys := patch.Merge != nil && len(patch.Merge.Remove) == 0
+	if len(others) > 0 && (slices.Equal(before.Spec.Meta, after.Spec.Meta) || !onlySetsKeys) {
 		t.MarkChanged(before)
 	}
+
 	shown := *after
 	shown.Spec.Person.Writes = before.Spec.Person.Writes
-	visible = !lease.SameContent(before, &shown) || !complete && when != nil ||
-		!maps.Equal(MergeMeta(append(others, *before)), MergeMeta(append(others, *after)))
+	mergeUnknown := !complete && when != nil
+	visible = !lease.SameContent(before, &shown) || mergeUnknown || changesMergedMeta(others, before, after)
 	if !visible && when == nil {
 		*after = *before
 	}
 	return visible
+}
+
+// changesMergedMeta reports whether the change of one lease changes the merged meta of its member.
+func changesMergedMeta(others []lease.Lease, before, after *lease.Lease) bool {
+	was := MergeMeta(append(others, *before))
+	is := MergeMeta(append(others, *after))
+	return !maps.Equal(was, is)
 }
 
 // MarkChanged notes that the other leases of the same member may show outdated values.
@@ -138,22 +165,25 @@ func (t *Table) MarkChanged(l *lease.Lease) {
 // resyncMembers makes the leases of the changed members show the latest values, with an event for each.
 func (t *Table) resyncMembers() {
 	done := make(map[member]bool)
-	for _, who := range t.entry.changedMembers {
-		if !done[who] {
-			done[who] = true
-			t.resync(who)
+	for _, m := range t.entry.changedMembers {
+		if !done[m] {
+			done[m] = true
+			t.resync(m)
 		}
 	}
 	t.entry.changedMembers = nil
 }
 
-func (t *Table) resync(who member) {
-	all, _ := t.leasesOfMember(who, 0)
+func (t *Table) resync(m member) {
+	all, _ := t.leasesOfMember(m, 0)
 	slices.SortFunc(all, func(a, b lease.Lease) int { return cmp.Compare(b.Revision, a.Revision) })
+
 	latest, left := latestOf(all), maxResynced
 	for _, before := range all {
-		after, w := before, writesOf(&before)
-		if w.store(&after, latest); left > 0 && !slices.Equal(before.Spec.Meta, after.Spec.Meta) {
+		after := before
+		w := writesOf(&before)
+		w.store(&after, latest)
+		if left > 0 && !slices.Equal(before.Spec.Meta, after.Spec.Meta) {
 			left--
 			t.core.NextRevision()
 			t.writer.Update(&before, after)

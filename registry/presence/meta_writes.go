@@ -30,7 +30,8 @@ func (w *Written) Append(dst []byte) []byte {
 	}
 	dst = record.AppendUvarints(dst, w.Seq, uint64(len(w.Keys)))
 	for _, k := range w.Keys {
-		dst = binary.AppendVarint(record.AppendString(dst, k.Key), k.MS)
+		dst = record.AppendString(dst, k.Key)
+		dst = binary.AppendVarint(dst, k.MS)
 	}
 	return dst
 }
@@ -46,7 +47,9 @@ func (w *Written) timeOf(key string, now int64) (wall int64, restored bool) {
 	if w == nil {
 		return now, false
 	}
-	switch i := slices.IndexFunc(w.Keys, func(k WrittenKey) bool { return k.Key == key }); {
+
+	i := slices.IndexFunc(w.Keys, func(k WrittenKey) bool { return k.Key == key })
+	switch {
 	case i < 0:
 		return now, false
 	case w.Keys[i].MS > 0:
@@ -63,7 +66,11 @@ type metaWrite struct {
 	revision uint64
 }
 
-// metaWrites is the decoded form of Person.writes.
+func (w metaWrite) isAfter(other metaWrite) bool {
+	return cmp.Or(cmp.Compare(w.wall, other.wall), cmp.Compare(w.revision, other.revision)) > 0
+}
+
+// metaWrites is the decoded form of lease.Person.Writes.
 type metaWrites struct {
 	seq  uint64      // the last Written.Seq; 0 if the holder sends none
 	wall int64       // of the entry with the last write
@@ -72,13 +79,21 @@ type metaWrites struct {
 
 func writesOf(l *lease.Lease) metaWrites {
 	r := record.NewReader([]byte(l.Spec.Person.Writes))
-	w := metaWrites{seq: r.Uvarint(), wall: l.GrantedAt + r.Varint(), keys: make([]metaWrite, len(l.Spec.Meta))}
+	w := metaWrites{
+		seq:  r.Uvarint(),
+		wall: l.GrantedAt + r.Varint(),
+		keys: make([]metaWrite, len(l.Spec.Meta)),
+	}
+
 	for i, shown := range l.Spec.Meta {
 		k := &w.keys[i]
-		if *k = (metaWrite{Pair: shown, revision: l.Revision}); r.Len() == 0 {
+		*k = metaWrite{Pair: shown, revision: l.Revision}
+		if r.Len() == 0 {
 			continue
 		}
-		k.wall, k.revision = w.wall-r.Varint(), l.Epoch+r.Uvarint()
+
+		k.wall = w.wall - r.Varint()
+		k.revision = l.Epoch + r.Uvarint()
 		if r.Byte() != 0 {
 			k.Value = r.Text()
 		}
@@ -93,19 +108,27 @@ func writesOf(l *lease.Lease) metaWrites {
 // that sends Written does not copy them. So its lease shows them here, and keeps its own values aside.
 func (w *metaWrites) store(l *lease.Lease, latest latestWrites) {
 	var meta []lease.Pair
-	dst := binary.AppendVarint(binary.AppendUvarint(nil, w.seq), w.wall-l.GrantedAt)
+	dst := binary.AppendUvarint(nil, w.seq)
+	dst = binary.AppendVarint(dst, w.wall-l.GrantedAt)
+
 	for _, k := range w.keys {
 		shown := k.Pair
 		if w.seq != 0 {
 			shown = latest[k.Key].Pair
 		}
 		meta = append(meta, shown)
-		dst = binary.AppendUvarint(binary.AppendVarint(dst, w.wall-k.wall), k.revision-l.Epoch)
-		if dst = append(dst, record.Bit(shown != k.Pair, 1)); shown != k.Pair {
+
+		dst = binary.AppendVarint(dst, w.wall-k.wall)
+		dst = binary.AppendUvarint(dst, k.revision-l.Epoch)
+		showsOther := shown != k.Pair
+		dst = append(dst, record.Bit(showsOther, 1))
+		if showsOther {
 			dst = record.AppendString(dst, k.Value)
 		}
 	}
-	l.Spec.Meta, l.Spec.Person.Writes = meta, string(dst)
+
+	l.Spec.Meta = meta
+	l.Spec.Person.Writes = string(dst)
 }
 
 // WrittenAt returns the time of the entry that last wrote the meta of a membership, in Unix milliseconds.
@@ -124,7 +147,7 @@ func latestOf(memberships []lease.Lease) latestWrites {
 
 func (latest latestWrites) add(writes []metaWrite) {
 	for _, w := range writes {
-		if old, found := latest[w.Key]; !found || cmp.Or(cmp.Compare(w.wall, old.wall), cmp.Compare(w.revision, old.revision)) > 0 {
+		if old, found := latest[w.Key]; !found || w.isAfter(old) {
 			latest[w.Key] = w
 		}
 	}

@@ -8,12 +8,6 @@ type personalTally struct {
 	others         map[*Owner]uint32 // how many leases of each owner are not personal; nil in most groups
 }
 
-// PersonalIn returns how many personal leases a group has, and how many distinct owners they have.
-func (r *Reader) PersonalIn(number uint32) (count, owners int) {
-	tally := r.group(number).personal
-	return tally.leases, tally.owners
-}
-
 // Recount follows a change that has made a lease of an owner personal, or the reverse.
 func (t *Table) Recount(o *Owner, l *lease.Live) {
 	g := &t.groups[l.Group]

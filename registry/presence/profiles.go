@@ -35,17 +35,24 @@ func (t *Table) AdoptProfile(ns, room, owner string, person *lease.Person) {
 		return
 	}
 
-	who := member{ns, room, owner}
-	o, rooms, differs := t.Find(who.ns, who.owner), person.Stamp.Rooms, false
-	for _, slot := range t.profileSources(o, who) {
+	m := member{ns, room, owner}
+	o := t.Find(ns, owner)
+	rooms := person.Stamp.Rooms // of its own ticket; the loop may replace the stamp
+	differs := false
+	for _, slot := range t.profileSources(o, m) {
 		l := t.leases.At(slot)
 		other := l.Relations().Person
-		if other.Profile == "" || other.Stamp.Rooms != rooms && (who.room == "" || t.roomOf(l) != who.room) {
+		if other.Profile == "" {
 			continue
 		}
+		if other.Stamp.Rooms != rooms && (room == "" || t.roomOf(l) != room) {
+			continue
+		}
+
 		differs = differs || other.Profile != person.Profile
-		if stamp := other.Stamp; stamp.After(person.Stamp) {
-			person.Profile, person.Stamp = other.Profile, stamp
+		if other.Stamp.After(person.Stamp) {
+			person.Profile = other.Profile
+			person.Stamp = other.Stamp
 		}
 	}
 
@@ -56,8 +63,9 @@ func (t *Table) AdoptProfile(ns, room, owner string, person *lease.Person) {
 
 // profileSources returns the slots of the leases that may have a newer profile for a member. The devices
 // are enough for a room that the person enters, which keeps a join of many rooms cheap.
-func (t *Table) profileSources(o *Owner, who member) (slots []uint32) {
-	if group, exists := t.leases.FindGroup(who.ns, who.room); exists && who.room != "" && t.LeasesIn(group, o) > 0 {
+func (t *Table) profileSources(o *Owner, m member) (slots []uint32) {
+	group, exists := t.leases.FindGroup(m.ns, m.room)
+	if exists && m.room != "" && t.leasesIn(group, o) > 0 {
 		return t.LeasesOf(o)
 	}
 
@@ -87,7 +95,8 @@ func (t *Table) spreadProfile(o *Owner) {
 	}
 	slices.SortFunc(all, func(a, b lease.Lease) int { return cmp.Compare(a.Revision, b.Revision) }) // see SettleStatus
 
-	byRooms, inRoom := make(map[uint64]lease.Person), make(map[string]lease.Person)
+	byRooms := make(map[uint64]lease.Person)
+	inRoom := make(map[string]lease.Person)
 	for i := range all {
 		if own := all[i].Spec.Person; own.Stamp.Rooms != 0 {
 			byRooms[own.Stamp.Rooms] = newerProfile(byRooms[own.Stamp.Rooms], own)

@@ -39,7 +39,8 @@ func (r *Reader) OwnerTraits(ns, name string) (OwnerTraits, bool) {
 	traits := OwnerTraits{Presence: r.Of(ns, name), IsDevice: o.IsDevice()}
 	if traits.Online {
 		slot, _ := r.leases.FindEpoch(o.Devices[0])
-		traits.Devices, traits.Oldest = len(o.Devices), r.leases.Copy(slot)
+		traits.Devices = len(o.Devices)
+		traits.Oldest = r.leases.Copy(slot)
 	}
 	return traits, traits.Online || traits.LastSeen != 0
 }
@@ -63,10 +64,10 @@ func (r *Reader) Owners(q OwnerQuery) (names []string) {
 // OwnersOfKind is Owners for only the devices, or only the people; see OwnerTraits.IsDevice.
 func (r *Reader) OwnersOfKind(q OwnerQuery, devices bool) (names []string) {
 	if q.Online {
-		names = r.Names(q.NS, q.Prefix, q.After, devices, true, q.Limit)
+		names = r.listedNames(q.NS, q.Prefix, q.After, devices, true, q.Limit)
 	}
 	if q.Offline {
-		names = append(names, r.Names(q.NS, q.Prefix, q.After, devices, false, q.Limit)...)
+		names = append(names, r.listedNames(q.NS, q.Prefix, q.After, devices, false, q.Limit)...)
 	}
 
 	slices.Sort(names)
@@ -75,7 +76,9 @@ func (r *Reader) OwnersOfKind(q OwnerQuery, devices bool) (names []string) {
 
 // CountOwners counts the listed devices, or the listed people, of a namespace.
 func (r *Reader) CountOwners(ns string, devices bool) (online, offline int) {
-	return r.Listed(ns, devices, true), r.Listed(ns, devices, false)
+	online = r.listed[listOf{ns, listingOf(devices, true)}]
+	offline = r.listed[listOf{ns, listingOf(devices, false)}]
+	return online, offline
 }
 
 // OwnerLeases returns how many leases an owner has.

@@ -13,15 +13,17 @@ const (
 	choicePrefix = "choice"
 )
 
-// flagDevice ends the record of a device's sighting.
+// flagDevice ends the record of a device's last-seen time.
 const flagDevice = 1
 
-// record returns the record of a sighting, or nil if there is none.
+// record returns the record of a last-seen time, or nil if there is none.
 func (s lastSeen) record() []byte {
 	if s.revision == 0 {
 		return nil
 	}
-	b := binary.AppendVarint(record.AppendUvarints([]byte{record.Version}, s.revision, s.cluster), s.wall)
+
+	b := record.AppendUvarints([]byte{record.Version}, s.revision, s.cluster)
+	b = binary.AppendVarint(b, s.wall)
 	if s.isDevice {
 		b = append(b, flagDevice)
 	}
@@ -33,22 +35,24 @@ func (c choice) record() []byte {
 	if c == (choice{}) {
 		return nil
 	}
-	return record.AppendUvarints(binary.AppendVarint([]byte{record.Version, c.status}, c.wall), c.by.device, c.by.seq, c.before.device, c.before.seq)
+
+	b := binary.AppendVarint([]byte{record.Version, c.status}, c.wall)
+	return record.AppendUvarints(b, c.by.device, c.by.seq, c.before.device, c.before.seq)
 }
 
 // FlushSize returns about how many bytes Flush would write.
-func (t *Table) FlushSize() int { return t.unflushedSightings.Size() + t.unflushedChoices.Size() }
+func (t *Table) FlushSize() int { return t.unflushedLastSeen.Size() + t.unflushedChoices.Size() }
 
-// Flush writes the sightings and choices that changed since the last Flush.
+// Flush writes the last-seen times and choices that changed since the last Flush.
 func (t *Table) Flush(w *record.Writer) {
-	t.unflushedSightings.Flush(w, seenPrefix, func(ns, name string) []byte { return t.Find(ns, name).seen.record() })
+	t.unflushedLastSeen.Flush(w, seenPrefix, func(ns, name string) []byte { return t.Find(ns, name).seen.record() })
 	t.unflushedChoices.Flush(w, choicePrefix, func(ns, name string) []byte { return t.Find(ns, name).choice.record() })
 }
 
 // Load adds a record of KindMeta, or returns false if it is not an owner's. r is past the version byte.
 func (t *Table) Load(key string, r record.Reader) (bool, error) {
 	if ns, name, ok := record.CutNamedKey(key, seenPrefix); ok {
-		return true, t.loadSighting(ns, name, &r)
+		return true, t.loadLastSeen(ns, name, &r)
 	}
 	if ns, name, ok := record.CutNamedKey(key, choicePrefix); ok {
 		return true, t.loadChoice(ns, name, &r)
@@ -56,28 +60,36 @@ func (t *Table) Load(key string, r record.Reader) (bool, error) {
 	return false, nil
 }
 
-func (t *Table) loadSighting(ns, name string, r *record.Reader) error {
-	seen := lastSeen{revision: r.Uvarint(), cluster: r.Uvarint(), wall: r.Varint()}
-	if seen.isDevice = r.Len() > 0 && r.Peek() == flagDevice; seen.isDevice {
+func (t *Table) loadLastSeen(ns, name string, r *record.Reader) error {
+	seen := lastSeen{
+		revision: r.Uvarint(),
+		cluster:  r.Uvarint(),
+		wall:     r.Varint(),
+	}
+	seen.isDevice = r.Len() > 0 && r.Peek() == flagDevice
+	if seen.isDevice {
 		r.Byte()
 	}
 	if err := r.Err(); err != nil {
 		return err
 	}
-	if seen.revision == 0 || t.Find(ns, name).seen.revision != 0 || t.sightings.all.Has(&Owner{seen: seen}) {
+
+	if seen.revision == 0 || t.Find(ns, name).seen.revision != 0 || t.lastSeen.all.Has(&Owner{seen: seen}) {
 		return record.ErrInconsistent
 	}
-	o := t.Ensure(ns, name)
+
+	o := t.ensure(ns, name)
 	o.isDevice = seen.isDevice
-	t.setSighting(o, seen)
+	t.setLastSeen(o, seen)
 	return nil
 }
 
 func (t *Table) loadChoice(ns, name string, r *record.Reader) error {
-	o := t.Ensure(ns, name)
+	o := t.ensure(ns, name)
 	if o.choice != (choice{}) {
 		return record.ErrInconsistent
 	}
+
 	o.choice = choice{
 		status: r.Byte(),
 		wall:   r.Varint(),
@@ -88,17 +100,21 @@ func (t *Table) loadChoice(ns, name string, r *record.Reader) error {
 	return r.Err()
 }
 
-// Loaded ends a load, and checks that no sighting is newer than the state.
+// Loaded ends a load, and checks that no last-seen time is newer than the state.
 func (t *Table) Loaded() error {
-	if o, some := t.sightings.all.Max(); some && (o.seen.revision > t.core.Revision || o.seen.cluster > t.core.ClusterMS) {
+	o, ok := t.lastSeen.all.Max()
+	if ok && (o.seen.revision > t.core.Revision || o.seen.cluster > t.core.ClusterMS) {
 		return fmt.Errorf("last-seen time of owner %q: %w", o.name, record.ErrInconsistent)
 	}
 	return nil
 }
 
-// Digest computes the table's share of core.State.Sum from all sightings and choices. It is for tests.
+// Digest computes the table's share of core.State.Sum from all last-seen times and choices. It is for tests.
 func (t *Table) Digest() (sum uint64) {
-	t.sightings.all.Ascend(func(o *Owner) bool { sum += o.digestSighting(); return true })
+	t.lastSeen.all.Ascend(func(o *Owner) bool {
+		sum += o.digestLastSeen()
+		return true
+	})
 	for _, o := range t.byName {
 		sum += o.digestChoice()
 	}

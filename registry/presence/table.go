@@ -17,7 +17,7 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// Owner is a person who has live leases, or whose last sighting is kept. Only the Table writes its fields.
+// Owner is a person who has live leases, or whose last-seen time is kept. Only the Table writes its fields.
 type Owner struct {
 	Leases   int
 	Devices  []uint64 // epochs, rising
@@ -28,22 +28,22 @@ type Owner struct {
 	invisible bool // as long as it has a device
 	isDevice  bool
 	listed    listing
-	ownGroup  uint32 // 1 + the group of its own lease, or 0; see kind.go
+	ownGroup  uint32 // 1 + the group of its own lease, or 0; see kinds.go
 }
 
 type identity struct{ ns, name string }
 
 // Reader reads the owners of a Table. Its methods may run concurrently.
 type Reader struct {
-	core      *core.State
-	leases    *lease.Reader
-	byName    map[identity]*Owner
-	groups    []group        // by the number of a group of leases
-	online    map[string]int // by namespace: owners with a device
-	sightings sightings
-	lists     [listings]ordered.Set[*Owner] // by namespace and name
-	listed    map[listOf]int                // the sizes of those lists in each namespace
-	present   int                           // owners with leases
+	core     *core.State
+	leases   *lease.Reader
+	byName   map[identity]*Owner
+	groups   []group        // by the number of a group of leases
+	online   map[string]int // by namespace: owners with a device
+	lastSeen lastSeenIndex
+	lists    [listings]ordered.Set[*Owner] // by namespace and name
+	listed   map[listOf]int                // the sizes of those lists in each namespace
+	present  int                           // owners with leases
 }
 
 // Table holds the owners of all namespaces.
@@ -52,7 +52,7 @@ type Table struct {
 	writer LeaseWriter
 	entry  entryWork
 
-	unflushedSightings, unflushedChoices record.Changes
+	unflushedLastSeen, unflushedChoices record.Changes
 }
 
 // LeaseWriter changes live leases, and emits an event for each change.
@@ -61,6 +61,25 @@ type LeaseWriter interface {
 	Update(before *lease.Lease, after lease.Lease)
 	// SetProfile changes the profile of a lease as its holder would, with a revision of its own.
 	SetProfile(ns, id string, epoch uint64, to lease.Person)
+}
+
+// New returns an empty table.
+func New(shared *core.State, leases *lease.Reader, writer LeaseWriter) *Table {
+	r := Reader{
+		core:   shared,
+		leases: leases,
+		byName: make(map[identity]*Owner),
+		online: make(map[string]int),
+		lastSeen: lastSeenIndex{
+			all:            newLastSeenOrder(),
+			byNamespace:    make(map[string]ordered.Set[*Owner]),
+			maxInNamespace: maxNamespaceLastSeen,
+			max:            MaxLastSeen,
+		},
+		lists:  [listings]ordered.Set[*Owner]{nil, newNameOrder(), newNameOrder(), newNameOrder(), newNameOrder()},
+		listed: make(map[listOf]int),
+	}
+	return &Table{Reader: r, writer: writer}
 }
 
 // entryWork is what the commands of the current entry leave to EndEntry.
@@ -80,25 +99,6 @@ func (t *Table) EndEntry(maxLastSeen uint32) {
 	t.forgetLastSeen(maxLastSeen)
 }
 
-// New returns an empty table.
-func New(shared *core.State, leases *lease.Reader, writer LeaseWriter) *Table {
-	r := Reader{
-		core:   shared,
-		leases: leases,
-		byName: make(map[identity]*Owner),
-		online: make(map[string]int),
-		sightings: sightings{
-			all:            newSightingOrder(),
-			byNamespace:    make(map[string]ordered.Set[*Owner]),
-			maxInNamespace: maxNamespaceSightings,
-			max:            MaxLastSeen,
-		},
-		lists:  [listings]ordered.Set[*Owner]{nil, newNameOrder(), newNameOrder(), newNameOrder(), newNameOrder()},
-		listed: make(map[listOf]int),
-	}
-	return &Table{Reader: r, writer: writer}
-}
-
 // nobody stands for an unknown owner. It is never changed.
 var nobody = new(Owner)
 
@@ -113,8 +113,8 @@ func (r *Reader) Find(ns, name string) *Owner {
 	return nobody
 }
 
-// Ensure returns an owner, which it adds if it is unknown. The caller then has to add a lease of it.
-func (t *Table) Ensure(ns, name string) *Owner {
+// ensure returns an owner, which it adds if it is unknown. The caller then has to add a lease of it.
+func (t *Table) ensure(ns, name string) *Owner {
 	o := t.byName[identity{ns, name}]
 	if o == nil {
 		o = &Owner{ns: ns, name: strings.Clone(name)} // name may be part of a large packed string
@@ -130,49 +130,58 @@ func (t *Table) dropIfUnused(o *Owner) {
 	}
 }
 
-// Online returns how many owners of a namespace have a device.
-func (r *Reader) Online(ns string) int { return r.online[ns] }
-
-// AddLease counts a lease of a namespace whose ties have an owner.
-func (t *Table) AddLease(ns string, l *lease.Live, ties *lease.Relations) {
-	o := t.Ensure(ns, ties.Owner)
+// AddLease counts a lease of a namespace whose relations have an owner.
+func (t *Table) AddLease(ns string, l *lease.Live, relations *lease.Relations) {
+	o := t.ensure(ns, relations.Owner)
 	if o.Leases == 0 {
 		t.present++
 	}
 	o.Leases++
-	t.joinGroup(o, l, ties)
-	if ties.IsDevice() {
+	t.joinGroup(o, l, relations)
+
+	if relations.IsDevice() {
 		i, _ := slices.BinarySearch(o.Devices, l.Epoch)
-		if o.Devices = slices.Insert(o.Devices, i, l.Epoch); len(o.Devices) == 1 {
+		o.Devices = slices.Insert(o.Devices, i, l.Epoch)
+		if len(o.Devices) == 1 {
 			t.online[ns]++
 		}
 		o.isDevice = o.ownGroup != 0
-		t.NoteStatus(o, ties.Person.Status)
+		t.noteStatus(o, relations.Person.Status)
 	}
 }
 
 // RemoveLease undoes AddLease. An owner who loses one of several devices becomes unsettled.
-func (t *Table) RemoveLease(ns string, l *lease.Live, ties *lease.Relations) {
-	o := t.Find(ns, ties.Owner)
+func (t *Table) RemoveLease(ns string, l *lease.Live, relations *lease.Relations) {
+	o := t.Find(ns, relations.Owner)
 	o.Leases--
 	if o.Leases == 0 {
 		t.present--
 	}
-	t.leaveGroup(o, l, ties)
+	t.leaveGroup(o, l, relations)
+
 	if i, isDevice := slices.BinarySearch(o.Devices, l.Epoch); isDevice {
-		if o.Devices = slices.Delete(o.Devices, i, i+1); len(o.Devices) > 0 {
-			o.isDevice = o.ownGroup != 0
-			t.relist(o)
-			t.unsettle(o)
-		} else {
-			o.Devices = nil
-			t.relist(o)
-			if t.online[ns]--; t.online[ns] == 0 {
-				delete(t.online, ns)
-			}
-		}
+		t.removeDevice(ns, o, i)
 	}
 	t.dropIfUnused(o)
+}
+
+// removeDevice removes the device at index i of an owner's Devices.
+func (t *Table) removeDevice(ns string, o *Owner, i int) {
+	o.Devices = slices.Delete(o.Devices, i, i+1)
+	if len(o.Devices) > 0 {
+		o.isDevice = o.ownGroup != 0
+		t.relist(o)
+		t.unsettle(o)
+		return
+	}
+
+	o.Devices = nil
+	t.relist(o)
+
+	t.online[ns]--
+	if t.online[ns] == 0 {
+		delete(t.online, ns)
+	}
 }
 
 // unsettle notes that the status of an owner may have to change.
