@@ -37,7 +37,8 @@ func (b *Brief) Spec(spec *lease.Spec) {
 	} else {
 		spec.Unpack(b.details)
 	}
-	spec.Service, spec.Port = b.Service, b.Port
+	spec.Service = b.Service
+	spec.Port = b.Port
 }
 
 // Selection selects ids by their live or last lease. All its conditions must be true.
@@ -48,31 +49,32 @@ type Selection struct {
 	Tags          []string
 }
 
-// newFilter returns a sieve for the end records that may be selected, or nil for all.
+// newFilter returns a block filter for the end records that may be selected, or nil for all.
 func (q *Selection) newFilter(rules uint32) *history.BlockFilter {
 	if q.NS == "" {
 		return nil
 	}
-	sv := history.NewBlockFilter(history.Interest{NS: q.NS})
+
+	filter := history.NewBlockFilter(history.Interest{NS: q.NS})
 	if q.Service != nil {
-		sv.Require(lease.ByService, *q.Service)
+		filter.Require(lease.ByService, *q.Service)
 	}
-	sv.RequireIfSet(lease.ByOwner, q.Owner)
-	sv.RequireIfSet(lease.ByParent, q.Parent)
+	filter.RequireIfSet(lease.ByOwner, q.Owner)
+	filter.RequireIfSet(lease.ByParent, q.Parent)
 	if rules >= core.PresenceRules { // else an end record has no tags, but may lead to a lease that has
 		for _, tag := range q.Tags {
-			sv.Require(lease.ByTag, tag)
+			filter.Require(lease.ByTag, tag)
 		}
 	}
-	return sv
+	return filter
 }
 
 // IDScan is an unfinished scan of the ids that have a lease or a kept end record. It sees every id
 // that is selected from its first step to its last, and may see one twice that changes meanwhile.
 type IDScan struct {
 	Selection
-	// WantsEnd, unless nil, rules out end records before the scan checks that they are the last
-	// word on their ids, which takes most of its time. It is called during a step.
+	// WantsEnd, unless nil, rules out end records before the scan checks that they are the newest
+	// of their ids, which takes most of its time. It is called during a step.
 	WantsEnd func(*Brief) bool
 
 	phase scanPhase
@@ -94,79 +96,93 @@ const (
 	inEnds
 )
 
-// slabFraction: from this part of all leases on, reading the whole slab in the order of memory is
-// faster than following the index.
+// slabFraction decides how a scan reads. For more than 1/slabFraction of all leases, reading the whole
+// slab in the order of memory is faster than following the index.
 const slabFraction = 16
 
 // ScanIDs appends the selected ids of one step to found, and reports whether another step follows.
-func (r *Reader) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
+func (r *Reader) ScanIDs(scan *IDScan, found []Brief) (_ []Brief, more bool) {
 	keep := func(b *Brief, isChild bool) {
-		if sc.selects(b) {
+		if scan.selects(b) {
 			if isChild {
-				b.Parent = r.selectedStanding(sc, b.NS, b.details.Relations().Parent.ID)
+				b.Parent = r.selectedStanding(scan, b.NS, b.details.Relations().Parent.ID)
 			}
 			found = append(found, *b)
 		}
 	}
 	keepLease := func(l *lease.Live) {
-		if g := r.leases.Group(l.Group); sc.selectsGroup(g.NS(), g.Service) {
-			b := r.briefOfLease(l, &sc.spec)
+		if g := r.leases.Group(l.Group); scan.selectsGroup(g.NS(), g.Service) {
+			b := r.briefOfLease(l, &scan.spec)
 			keep(&b, l.IsChild())
 		}
 	}
-	if sc.phase != inEnds {
-		if !r.stepLeases(sc, keepLease) {
-			sc.phase, sc.ends.Filter = inEnds, sc.newFilter(r.core.Rules)
+
+	if scan.phase != inEnds {
+		if !r.stepLeases(scan, keepLease) {
+			scan.phase = inEnds
+			scan.ends.Filter = scan.newFilter(r.core.Rules)
 		}
 		return found, true
 	}
-	more = r.history.ScanEnds(&sc.ends, func(c *history.End, isChild bool) {
-		if !sc.selectsGroup(c.NS, c.Service) {
+
+	more = r.history.ScanEnds(&scan.ends, func(end *history.End, isChild bool) {
+		if !scan.selectsGroup(end.NS, end.Service) {
 			return
 		}
-		if sc.brief = briefOfEnd(c); c.Revision <= sc.began && sc.WantsEnd != nil && !sc.WantsEnd(&sc.brief) {
+		scan.brief = briefOfEnd(end)
+		if end.Revision <= scan.began && scan.WantsEnd != nil && !scan.WantsEnd(&scan.brief) {
 			return
 		}
-		slot, lives := r.leases.FindID(c.NS, c.ID)
+
+		slot, alive := r.leases.FindID(end.NS, end.ID)
 		switch {
-		case lives && r.leases.At(slot).Epoch <= sc.began, r.history.NewestEnd(c.NS, c.ID) != c:
-		case lives: // it may have come too late to be seen among the leases
+		case alive && r.leases.At(slot).Epoch <= scan.began, r.history.NewestEnd(end.NS, end.ID) != end:
+		case alive: // it may have come too late to be seen among the leases
 			keepLease(r.leases.At(slot))
 		default:
-			keep(&sc.brief, isChild)
+			keep(&scan.brief, isChild)
 		}
 	})
 	return found, more
 }
 
 // stepLeases visits the next live leases that may be selected.
-func (r *Reader) stepLeases(sc *IDScan, visit func(*lease.Live)) (more bool) {
-	q := Query{NS: sc.NS, Owner: sc.Owner, Parent: sc.Parent, Tags: sc.Tags}
-	if sc.Service != nil {
-		q.Service = *sc.Service
+func (r *Reader) stepLeases(scan *IDScan, visit func(*lease.Live)) (more bool) {
+	q := Query{NS: scan.NS, Owner: scan.Owner, Parent: scan.Parent, Tags: scan.Tags}
+	if scan.Service != nil {
+		q.Service = *scan.Service
 	}
 	set, _ := q.smallestSet(r.leases) // every set is sorted by id, so it may differ between steps
 	end := uint32(r.leases.Slots())
-	if sc.phase == notBegun {
-		if sc.began, sc.phase = r.core.Revision, inIndex; sc.NS == "" || r.leases.Count(set) > max(browseStep, int(end/slabFraction)) {
-			sc.phase = inSlab
+
+	if scan.phase == notBegun {
+		scan.began = r.core.Revision
+		scan.phase = inIndex
+		if scan.NS == "" || r.leases.Count(set) > max(browseStep, int(end/slabFraction)) {
+			scan.phase = inSlab
 		}
 	}
-	if sc.phase == inSlab {
-		for next := min(sc.slot+browseStep, end); sc.slot < next; sc.slot++ {
-			if l := r.leases.At(sc.slot); l.Epoch != 0 {
+
+	if scan.phase == inSlab {
+		for next := min(scan.slot+browseStep, end); scan.slot < next; scan.slot++ {
+			if l := r.leases.At(scan.slot); l.Epoch != 0 {
 				visit(l)
 			}
 		}
-		return sc.slot < end
+		return scan.slot < end
 	}
+
 	left := browseStep
-	r.leases.Visit(set, sc.after, true, func(slot uint32, id string) bool {
-		if more = left <= 0 && id != sc.after; !more { // namespaces with the same hash may share an id
-			visit(r.leases.At(slot))
-			sc.after, left = id, left-1
+	r.leases.Visit(set, scan.after, true, func(slot uint32, id string) bool {
+		more = left <= 0 && id != scan.after // namespaces with the same hash may share an id
+		if more {
+			return false
 		}
-		return !more
+
+		visit(r.leases.At(slot))
+		scan.after = id
+		left--
+		return true
 	})
 	return more
 }
@@ -175,31 +191,41 @@ func (r *Reader) stepLeases(sc *IDScan, visit func(*lease.Live)) (more bool) {
 // state exceeds.
 func (r *Reader) IDCount() int { return r.leases.Len() + r.history.CountEnds() }
 
-func (sc *IDScan) selectsGroup(ns, service string) bool {
-	return (sc.NS == "" || ns == sc.NS) && (sc.Service == nil || service == *sc.Service)
-}
-
-func (sc *IDScan) selects(b *Brief) bool {
-	if !sc.selectsGroup(b.NS, b.Service) {
+func (scan *IDScan) selectsGroup(ns, service string) bool {
+	if scan.NS != "" && ns != scan.NS {
 		return false
 	}
-	if sc.Owner == "" && sc.Parent == "" && len(sc.Tags) == 0 {
-		return true
-	}
-	spec := &sc.spec
-	b.Spec(spec)
-	return (sc.Owner == "" || spec.Owner == sc.Owner) && (sc.Parent == "" || spec.Parent.ID == sc.Parent) &&
-		every(sc.Tags, func(tag string) bool { return slices.Contains(spec.Tags, tag) })
+	return scan.Service == nil || service == *scan.Service
 }
 
-func (r *Reader) selectedStanding(sc *IDScan, ns, id string) Standing {
-	var b Brief
-	if slot, lives := r.leases.FindID(ns, id); lives {
-		b = r.briefOfLease(r.leases.At(slot), &sc.spec)
-	} else if c := r.history.NewestEnd(ns, id); c != nil {
-		b = briefOfEnd(c)
+func (scan *IDScan) selects(b *Brief) bool {
+	if !scan.selectsGroup(b.NS, b.Service) {
+		return false
 	}
-	if !sc.selects(&b) {
+	if scan.Owner == "" && scan.Parent == "" && len(scan.Tags) == 0 {
+		return true
+	}
+
+	spec := &scan.spec
+	b.Spec(spec)
+	if scan.Owner != "" && spec.Owner != scan.Owner {
+		return false
+	}
+	if scan.Parent != "" && spec.Parent.ID != scan.Parent {
+		return false
+	}
+	return every(scan.Tags, func(tag string) bool { return slices.Contains(spec.Tags, tag) })
+}
+
+// selectedStanding returns the state of an id, or zero if the scan does not select the id.
+func (r *Reader) selectedStanding(scan *IDScan, ns, id string) Standing {
+	var b Brief
+	if slot, alive := r.leases.FindID(ns, id); alive {
+		b = r.briefOfLease(r.leases.At(slot), &scan.spec)
+	} else if end := r.history.NewestEnd(ns, id); end != nil {
+		b = briefOfEnd(end)
+	}
+	if !scan.selects(&b) {
 		return Standing{}
 	}
 	return b.Standing
@@ -207,7 +233,14 @@ func (r *Reader) selectedStanding(sc *IDScan, ns, id string) Standing {
 
 func (r *Reader) briefOfLease(l *lease.Live, scratch *lease.Spec) Brief {
 	g := r.leases.Group(l.Group)
-	b := Brief{NS: g.NS(), ID: l.ID(), Service: g.Service, details: l.Packed.Details(), Port: l.Port, Standing: Standing{State: l.State}}
+	b := Brief{
+		NS:       g.NS(),
+		ID:       l.ID(),
+		Service:  g.Service,
+		details:  l.Packed.Details(),
+		Port:     l.Port,
+		Standing: Standing{State: l.State},
+	}
 	if l.State == lease.Draining {
 		b.Spec(scratch)
 		b.Critical = scratch.Check.Critical
@@ -215,13 +248,24 @@ func (r *Reader) briefOfLease(l *lease.Live, scratch *lease.Spec) Brief {
 	return b
 }
 
-func briefOfEnd(c *history.End) Brief {
+func briefOfEnd(end *history.End) Brief {
 	return Brief{
-		NS: c.NS, ID: c.ID, Service: c.Service, details: c.Details, EndedAt: c.At, Port: c.Port,
-		Standing: Standing{State: endStates[c.Cause], Failed: c.Failed}, WithParent: c.WithParent,
+		NS:         end.NS,
+		ID:         end.ID,
+		Service:    end.Service,
+		details:    end.Details,
+		EndedAt:    end.At,
+		Port:       end.Port,
+		Standing:   Standing{State: endStates[end.Cause], Failed: end.Failed},
+		WithParent: end.WithParent,
 	}
 }
 
 // endStates has the state of an id after each cause. A takeover is the last kept end of an id only
 // if the end record of the next lease, a child, was forgotten first.
-var endStates = [...]lease.State{lease.CauseExpired: lease.Expired, lease.CauseLeft: lease.Left, lease.CauseEvicted: lease.Evicted, lease.CauseReplaced: lease.Left}
+var endStates = [...]lease.State{
+	lease.CauseExpired:  lease.Expired,
+	lease.CauseLeft:     lease.Left,
+	lease.CauseEvicted:  lease.Evicted,
+	lease.CauseReplaced: lease.Left,
+}

@@ -28,8 +28,8 @@ type Query struct {
 	Limit    int    // most leases of a page; the caller bounds it
 }
 
-// Page is a part of the answer to a Query, sorted by id. If More is true, further leases
-// may match: ask again with After set to Next. A page may be short or even empty, because
+// Page is a part of the result of a Query, sorted by id. If More is true, further leases
+// may match: repeat the query with After set to Next. A page may be short or even empty, because
 // the work for one page is bounded. In a list of the present, Next has the query's prefix, service
 // and owner, and is personal if the query is.
 type Page struct {
@@ -41,16 +41,16 @@ type Page struct {
 // candidatesMax is how many leases are checked for one page.
 const candidatesMax = 20_000
 
-// List answers a query. It reads the leases of that attribute of the query which the fewest
-// leases have.
+// List runs a query. It reads only the smallest of the sets that the query's conditions name.
 func (r *Reader) List(q Query) Page {
-	set, some := q.smallestSet(r.leases)
-	if !some {
+	set, ok := q.smallestSet(r.leases)
+	if !ok {
 		return Page{}
 	}
+
 	l := listing{reader: r, query: &q, budget: candidatesMax}
 	l.addLease = l.addCopy
-	l.visitPostings(set)
+	l.visitSet(set)
 	return l.page
 }
 
@@ -62,17 +62,18 @@ func (q *Query) pageStart() (id string, beyond bool) {
 	return q.After, true
 }
 
-// smallestSet returns the set of that attribute of the query which the fewest leases have.
-// some is false if no lease has it, so that nothing can match.
-func (q *Query) smallestSet(t *lease.Reader) (best lease.Set, some bool) {
-	best = t.SetOf(lease.ByNamespace, q.NS, "", "")
-	least := t.Count(best)
+// smallestSet returns the smallest of the sets that the query's conditions name.
+// ok is false if that set is empty, so that nothing can match.
+func (q *Query) smallestSet(leases *lease.Reader) (best lease.Set, ok bool) {
+	best = leases.SetOf(lease.ByNamespace, q.NS, "", "")
+	least := leases.Count(best)
 	consider := func(kind lease.Attribute, key, value string) {
-		set := t.SetOf(kind, q.NS, key, value)
-		if n := t.Count(set); n < least {
+		set := leases.SetOf(kind, q.NS, key, value)
+		if n := leases.Count(set); n < least {
 			best, least = set, n
 		}
 	}
+
 	if q.Service != "" {
 		consider(lease.ByService, q.Service, "")
 	}
@@ -104,16 +105,17 @@ type listing struct {
 	last     string            // id that was checked last
 	listed   string            // id that was put on the page last
 	addLease func(slot uint32) // puts a lease on the page
-	// changed tells whether to leave out a lease, because it has changed since the revision
+	// changed reports whether to leave out a lease, because it has changed since the revision
 	// of the page. Nil leaves out none.
 	changed func(ns, id string) bool
 }
 
-// visitPostings visits the leases of a set, beginning at the start of the page.
-func (l *listing) visitPostings(set lease.Set) {
+// visitSet visits the leases of a set, beginning at the start of the page.
+func (l *listing) visitSet(set lease.Set) {
 	if wanted := l.query.Flapping; wanted != nil && *wanted && !l.reader.history.AnyFlaps() {
-		return // no lease can match, which is the usual answer to dashboards
+		return // no lease can match, which is the usual result for dashboards
 	}
+
 	start, beyond := l.query.pageStart()
 	l.reader.leases.Visit(set, start, beyond, l.visitLease)
 	if l.page.More && l.page.Next != l.listed {
@@ -124,9 +126,16 @@ func (l *listing) visitPostings(set lease.Set) {
 // stopInScope moves the early end of a page on to the next lease of the query's service and owner.
 // The caller may not be allowed to see the id of any other.
 func (l *listing) stopInScope() {
-	scope := listing{reader: l.reader, query: &Query{NS: l.query.NS, Service: l.query.Service, Owner: l.query.Owner, Personal: l.query.Personal}}
+	q := l.query
+	scope := listing{
+		reader: l.reader,
+		query:  &Query{NS: q.NS, Service: q.Service, Owner: q.Owner, Personal: q.Personal},
+	}
 	set, _ := scope.query.smallestSet(l.reader.leases)
-	l.page.More, l.page.Next, l.budget = false, "", 1
+
+	l.page.More = false
+	l.page.Next = ""
+	l.budget = 1
 	l.reader.leases.Visit(set, l.last, true, func(slot uint32, id string) bool {
 		if !scope.matches(slot) {
 			return strings.HasPrefix(id, l.query.Prefix)
@@ -138,7 +147,7 @@ func (l *listing) stopInScope() {
 	})
 }
 
-// visitLease checks one lease, lists it if it matches, and tells whether to go on.
+// visitLease checks one lease, lists it if it matches, and reports whether to continue.
 func (l *listing) visitLease(slot uint32, id string) bool {
 	if !strings.HasPrefix(id, l.query.Prefix) {
 		return false // ids come in order: no other will have it
@@ -147,6 +156,7 @@ func (l *listing) visitLease(slot uint32, id string) bool {
 		l.stopEarly()
 		return false
 	}
+
 	l.budget--
 	if l.matches(slot) {
 		if !l.countLease(id) {
@@ -159,17 +169,23 @@ func (l *listing) visitLease(slot uint32, id string) bool {
 }
 
 // stopEarly ends the page although more leases may match.
-func (l *listing) stopEarly() { l.page.More, l.page.Next = true, l.last }
+func (l *listing) stopEarly() {
+	l.page.More = true
+	l.page.Next = l.last
+}
 
 // countLease counts one more lease on the page. If the page is full, it ends the page and returns
 // false. The next page then begins after the last listed id: the caller may not be allowed to see
 // the ids that were checked since.
 func (l *listing) countLease(id string) bool {
 	if l.count >= l.query.Limit {
-		l.page.More, l.page.Next = true, cmp.Or(l.listed, l.last)
+		l.page.More = true
+		l.page.Next = cmp.Or(l.listed, l.last)
 		return false
 	}
-	l.count, l.listed = l.count+1, id
+
+	l.count++
+	l.listed = id
 	return true
 }
 
@@ -178,32 +194,39 @@ func (l *listing) addCopy(slot uint32) {
 	l.page.Leases = append(l.page.Leases, l.reader.leases.Copy(slot))
 }
 
+// matches reports whether a live lease meets the conditions of the query, except for Prefix and After.
 func (l *listing) matches(slot uint32) bool {
-	q, e := l.query, l.reader.leases.At(slot)
-	g := l.reader.leases.Group(e.Group)
+	q := l.query
+	live := l.reader.leases.At(slot)
+	g := l.reader.leases.Group(live.Group)
 	if g.NS() != q.NS || q.Service != "" && g.Service != q.Service {
 		return false
 	}
-	if q.Personal && !e.IsPersonal() {
+	if q.Personal && !live.IsPersonal() {
 		return false
 	}
-	if len(q.States) > 0 && !slices.Contains(q.States, e.State) {
+	if len(q.States) > 0 && !slices.Contains(q.States, live.State) {
 		return false
 	}
-	if q.Owner != "" && !e.Packed.Details().Has(lease.ByOwner, q.Owner, "") || q.Parent != "" && !e.Packed.Details().Has(lease.ByParent, q.Parent, "") {
+
+	if q.Owner != "" && !live.Packed.Details().Has(lease.ByOwner, q.Owner, "") {
+		return false
+	}
+	if q.Parent != "" && !live.Packed.Details().Has(lease.ByParent, q.Parent, "") {
 		return false
 	}
 	for _, tag := range q.Tags {
-		if !e.Packed.Details().Has(lease.ByTag, tag, "") {
+		if !live.Packed.Details().Has(lease.ByTag, tag, "") {
 			return false
 		}
 	}
 	for _, p := range q.Meta {
-		if !e.Packed.Details().Has(lease.ByMeta, p.Key, p.Value) {
+		if !live.Packed.Details().Has(lease.ByMeta, p.Key, p.Value) {
 			return false
 		}
 	}
-	id := e.ID()
+
+	id := live.ID()
 	if q.Flapping != nil && l.reader.history.Flapping(q.NS, id, q.Now) != *q.Flapping {
 		return false
 	}

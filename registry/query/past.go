@@ -14,7 +14,7 @@ import (
 // looks at.
 const changedMax = 2000
 
-// ListAt answers a query as of a revision. kept is false if an event after that revision
+// ListAt runs a query as of a revision. kept is false if an event after that revision
 // is no longer kept. In the leases Seq, Renewals, Missed, RenewedAt and Slot are zero,
 // since their past values are not known. Query.Flapping is ignored. A revision that the
 // replica has not reached means the current one.
@@ -30,7 +30,7 @@ func (r *Reader) ListAt(q Query, revision uint64) (page Page, kept bool) {
 	}
 }
 
-// PageAt is an unfinished page of ListAt. A caller that guards the replica with a lock can
+// PageAt is an unfinished page of ListAt. A caller that protects the replica with a lock can
 // release the lock between two steps.
 type PageAt struct {
 	query    Query
@@ -44,10 +44,10 @@ type PageAt struct {
 // NewPageAt begins a page as of a revision.
 func NewPageAt(q Query, revision uint64) *PageAt {
 	q.Flapping = nil
-	sv := history.NewBlockFilter(history.Interest{NS: q.NS, Service: q.Service, Prefix: q.Prefix, Tags: q.Tags})
-	sv.RequireIfSet(lease.ByOwner, q.Owner)
-	sv.RequireIfSet(lease.ByParent, q.Parent)
-	return &PageAt{query: q, filter: sv, revision: revision, read: revision}
+	filter := history.NewBlockFilter(history.Interest{NS: q.NS, Service: q.Service, Prefix: q.Prefix, Tags: q.Tags})
+	filter.RequireIfSet(lease.ByOwner, q.Owner)
+	filter.RequireIfSet(lease.ByParent, q.Parent)
+	return &PageAt{query: q, filter: filter, revision: revision, read: revision}
 }
 
 // StepAt reads some of the events after the revision. When it has read the last one, it
@@ -59,26 +59,37 @@ func (r *Reader) StepAt(at *PageAt) (page Page, done, kept bool) {
 	return r.stepAt(at, p)
 }
 
-// StepRowsAt is StepAt for [Replica.Rows]. A lease that is still alive has its current seq and
+// StepRowsAt is StepAt for [Reader.Rows]. A lease that is still alive has its current seq and
 // timing; one that has ended since looks as if it was never renewed.
 func (r *Reader) StepRowsAt(at *PageAt, mono time.Duration, rows []Row) (_ []Row, page Page, done, kept bool) {
-	p, now, cluster := new(past), r.expiry.Read(mono), r.expiry.ClusterNow(mono)
+	now := r.expiry.Read(mono)
+	cluster := r.expiry.ClusterNow(mono)
+
+	p := new(past)
 	p.addLease = func(slot uint32) {
 		rows = append(rows, Row{})
 		row := &rows[len(rows)-1]
 		r.fillRow(row, slot)
-		row.RemainingMS, row.Flapping = r.expiry.RemainingAt(slot, now), r.history.Flapping(row.NS, row.ID(), cluster)
+		row.RemainingMS = r.expiry.RemainingAt(slot, now)
+		row.Flapping = r.history.Flapping(row.NS, row.ID(), cluster)
 	}
 	p.addFormer = func(l *lease.Lease) {
-		if slot, lives := r.leases.FindEpoch(l.Epoch); lives {
+		if slot, alive := r.leases.FindEpoch(l.Epoch); alive {
 			p.addLease(slot)
 		} else {
 			rows = append(rows, Row{NS: l.NS, Epoch: l.Epoch, GrantedAt: l.GrantedAt, RenewedAt: l.GrantedAt})
 		}
 		row := &rows[len(rows)-1]
-		row.packed, row.Service, row.Port = lease.Pack(l.ID, lease.Origin{}, &l.Spec), l.Spec.Service, l.Spec.Port
-		row.State, row.Resumes, row.HeldReason, row.TTL, row.Revision = l.State, l.Resumes, l.HeldReason, l.TTL, l.Revision
+		row.packed = lease.Pack(l.ID, lease.Origin{}, &l.Spec)
+		row.Service = l.Spec.Service
+		row.Port = l.Spec.Port
+		row.State = l.State
+		row.Resumes = l.Resumes
+		row.HeldReason = l.HeldReason
+		row.TTL = l.TTL
+		row.Revision = l.Revision
 	}
+
 	page, done, kept = r.stepAt(at, p)
 	return rows, page, done, kept
 }
@@ -97,9 +108,15 @@ func (r *Reader) stepAt(at *PageAt, p *past) (page Page, done, kept bool) {
 	}
 
 	at.keepLeast()
-	p.reader, p.query, p.budget, p.changed = r, &at.query, candidatesMax, p.hasChanged
-	p.since, p.former, p.horizon = revision, at.former, at.horizon
-	if set, some := at.query.smallestSet(r.leases); some {
+	p.reader = r
+	p.query = &at.query
+	p.budget = candidatesMax
+	p.changed = p.hasChanged
+	p.since = revision
+	p.former = at.former
+	p.horizon = at.horizon
+
+	if set, ok := at.query.smallestSet(r.leases); ok {
 		start, beyond := at.query.pageStart()
 		r.leases.Visit(set, start, beyond, p.visitLease)
 	}
@@ -125,7 +142,7 @@ type former struct {
 	revision uint64
 }
 
-// hasChanged tells whether an id has an event after the revision.
+// hasChanged reports whether an id has an event after the revision.
 func (p *past) hasChanged(ns, id string) bool {
 	return p.reader.history.ChangedSince(ns, id, p.since)
 }
@@ -141,7 +158,7 @@ func (at *PageAt) collectFormer(ns, id string, revision uint64) {
 	}
 }
 
-// mayInclude tells whether an id may be on the page that is asked for.
+// mayInclude reports whether an id may be on the requested page.
 func (q *Query) mayInclude(ns, id string) bool {
 	return ns == q.NS && id > q.After && strings.HasPrefix(id, q.Prefix)
 }
@@ -160,7 +177,7 @@ func (p *past) visitLease(slot uint32, id string) bool {
 	return p.listFormerUpTo(id) && p.listing.visitLease(slot, id)
 }
 
-// listFormerUpTo lists the former leases up to an id, and tells whether to go on.
+// listFormerUpTo lists the former leases up to an id, and reports whether to continue.
 func (p *past) listFormerUpTo(id string) bool {
 	for len(p.former) > 0 && p.former[0].id <= id {
 		if !p.listNextFormer() {
@@ -174,10 +191,11 @@ func (p *past) listFormerUpTo(id string) bool {
 	return true
 }
 
-// listNextFormer lists the first of the former leases, and tells whether to go on.
+// listNextFormer lists the first of the former leases, and reports whether to continue.
 func (p *past) listNextFormer() bool {
 	f := p.former[0]
 	p.former = p.former[1:]
+
 	ev := p.reader.history.EventAt(f.revision)
 	if p.query.matches(ev.Before) {
 		if !p.countLease(f.id) {
@@ -196,20 +214,38 @@ func (p *past) listOtherFormer() {
 	if !p.page.More && p.horizon != "" {
 		p.stopEarly()
 	}
+
 	for i := range p.page.Leases {
 		l := &p.page.Leases[i]
-		l.Seq, l.Renewals, l.Missed, l.RenewedAt, l.Slot = 0, 0, 0, 0, 0
+		l.Seq = 0
+		l.Renewals = 0
+		l.Missed = 0
+		l.RenewedAt = 0
+		l.Slot = 0
 	}
 }
 
-// matches tells whether a lease fulfils the conditions of the query, except those for ids.
+// matches reports whether a lease meets the conditions of the query, except those for ids.
 func (q *Query) matches(l *lease.Lease) bool {
+	if q.Service != "" && l.Spec.Service != q.Service {
+		return false
+	}
+	if q.Personal && !l.IsPersonal() {
+		return false
+	}
+	if q.Owner != "" && l.Spec.Owner != q.Owner {
+		return false
+	}
+	if q.Parent != "" && l.Spec.Parent.ID != q.Parent {
+		return false
+	}
+	if len(q.States) > 0 && !slices.Contains(q.States, l.State) {
+		return false
+	}
+
 	hasTag := func(tag string) bool { return slices.Contains(l.Spec.Tags, tag) }
 	hasPair := func(pair lease.Pair) bool { return slices.Contains(l.Spec.Meta, pair) }
-	return (q.Service == "" || l.Spec.Service == q.Service) && (!q.Personal || l.IsPersonal()) &&
-		(q.Owner == "" || l.Spec.Owner == q.Owner) && (q.Parent == "" || l.Spec.Parent.ID == q.Parent) &&
-		(len(q.States) == 0 || slices.Contains(q.States, l.State)) &&
-		every(q.Tags, hasTag) && every(q.Meta, hasPair)
+	return every(q.Tags, hasTag) && every(q.Meta, hasPair)
 }
 
 func every[T any](list []T, is func(T) bool) bool {

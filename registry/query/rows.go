@@ -20,7 +20,7 @@ type Row struct {
 	Revision    uint64 // of the last change other than a renewal
 	GrantedAt   int64  // Unix milliseconds
 	RenewedAt   int64  // Unix milliseconds
-	RemainingMS int64  // by this node's judge; negative when it is past its TTL
+	RemainingMS int64  // by this node's tracker; negative when it is past its TTL
 	TTL         uint32 // milliseconds
 	Port        uint16
 	State       lease.State
@@ -40,7 +40,8 @@ func (r *Row) Size() int { return len(r.packed) }
 // Spec writes what the holder registered to spec, and reuses its slices.
 func (r *Row) Spec(spec *lease.Spec) {
 	spec.Unpack(r.packed.Details())
-	spec.Service, spec.Port = r.Service, r.Port
+	spec.Service = r.Service
+	spec.Port = r.Port
 }
 
 // Lease returns the row as a Lease, without Slot.
@@ -51,9 +52,19 @@ func (r *Row) Lease() (l lease.Lease) {
 
 // CopyTo is Lease for many rows: it writes the row to l, and reuses the slices of l.Spec.
 func (r *Row) CopyTo(l *lease.Lease) {
-	l.NS, l.ID, l.State, l.HeldReason, l.Resumes = r.NS, r.ID(), r.State, r.HeldReason, r.Resumes
-	l.Epoch, l.Seq, l.TTL, l.Revision = r.Epoch, r.Seq, r.TTL, r.Revision
-	l.GrantedAt, l.RenewedAt, l.Renewals, l.Missed = r.GrantedAt, r.RenewedAt, r.Renewals, r.Missed
+	l.NS = r.NS
+	l.ID = r.ID()
+	l.State = r.State
+	l.HeldReason = r.HeldReason
+	l.Resumes = r.Resumes
+	l.Epoch = r.Epoch
+	l.Seq = r.Seq
+	l.TTL = r.TTL
+	l.Revision = r.Revision
+	l.GrantedAt = r.GrantedAt
+	l.RenewedAt = r.RenewedAt
+	l.Renewals = r.Renewals
+	l.Missed = r.Missed
 	r.Spec(&l.Spec)
 }
 
@@ -61,10 +72,11 @@ func (r *Row) CopyTo(l *lease.Lease) {
 // the Page. It sets Query.Now to the cluster time at mono.
 func (r *Reader) Rows(q Query, mono time.Duration, rows []Row) ([]Row, Page) {
 	q.Now = r.expiry.ClusterNow(mono)
-	set, some := q.smallestSet(r.leases)
-	if !some {
+	set, ok := q.smallestSet(r.leases)
+	if !ok {
 		return rows, Page{}
 	}
+
 	now := r.expiry.Read(mono)
 	l := listing{reader: r, query: &q, budget: candidatesMax}
 	l.addLease = func(slot uint32) {
@@ -74,7 +86,8 @@ func (r *Reader) Rows(q Query, mono time.Duration, rows []Row) ([]Row, Page) {
 		row.RemainingMS = r.expiry.RemainingAt(slot, now)
 		row.Flapping = r.history.Flapping(row.NS, row.ID(), q.Now)
 	}
-	l.visitPostings(set)
+
+	l.visitSet(set)
 	return rows, l.page
 }
 
@@ -82,11 +95,23 @@ func (r *Reader) Rows(q Query, mono time.Duration, rows []Row) ([]Row, Page) {
 func (r *Reader) fillRow(row *Row, slot uint32) {
 	l := r.leases.At(slot)
 	g := r.leases.Group(l.Group)
-	row.NS, row.Service, row.packed = g.NS(), g.Service, l.Packed
-	row.Epoch, row.Seq, row.Renewals, row.Missed, row.Revision = l.Epoch, l.Seq, l.Renewals, l.Missed(), l.Revision
-	row.GrantedAt, row.RenewedAt = l.Granted, r.leases.RenewedAt(l)
-	row.TTL, row.Port, row.State = l.TTL, l.Port, l.State
+
+	row.NS = g.NS()
+	row.Service = g.Service
+	row.packed = l.Packed
+	row.Epoch = l.Epoch
+	row.Seq = l.Seq
+	row.Renewals = l.Renewals
+	row.Missed = l.Missed()
+	row.Revision = l.Revision
+	row.GrantedAt = l.Granted
+	row.RenewedAt = r.leases.RenewedAt(l)
+	row.TTL = l.TTL
+	row.Port = l.Port
+	row.State = l.State
+
 	if l.State == lease.Held {
-		row.HeldReason, row.Resumes = r.leases.HeldReason(l), l.Resumes()
+		row.HeldReason = r.leases.HeldReason(l)
+		row.Resumes = l.Resumes()
 	}
 }

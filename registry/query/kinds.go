@@ -13,12 +13,16 @@ import (
 func (r *Reader) ScanLoneIDs(ns, after string) (ids []string, next string) {
 	const step = 4 * browseStep
 	seen := 0
-	r.leases.Visit(r.leases.SetOf(lease.ByNamespace, ns, "", ""), after, true, func(slot uint32, id string) bool {
+	all := r.leases.SetOf(lease.ByNamespace, ns, "", "")
+	r.leases.Visit(all, after, true, func(slot uint32, id string) bool {
 		l := r.leases.At(slot)
-		if g := r.leases.Group(l.Group); g.NS() == ns && g.Service == "" && l.Relations().Owner == "" {
+		g := r.leases.Group(l.Group)
+		if g.NS() == ns && g.Service == "" && l.Relations().Owner == "" {
 			ids = append(ids, id)
 		}
-		if seen++; seen == step || len(ids) == browseStep {
+
+		seen++
+		if seen == step || len(ids) == browseStep {
 			next = id
 		}
 		return next == ""
@@ -26,15 +30,15 @@ func (r *Reader) ScanLoneIDs(ns, after string) (ids []string, next string) {
 	return ids, next
 }
 
-// PingedIdentities is PingedIDs for all namespaces.
+// PingedIdentities returns the ids of all namespaces that have a pinged lease, or whose last pinged lease died.
 func (r *Reader) PingedIdentities() (list []core.Identity) {
 	for epoch := range r.leases.Pings() {
 		ns, id, _ := r.leases.Holder(epoch)
 		list = append(list, core.Identity{NS: ns, ID: id})
 	}
-	for c := range r.history.NewestPingedEnds() {
-		if c.Died() {
-			list = append(list, core.Identity{NS: c.NS, ID: c.ID})
+	for end := range r.history.NewestPingedEnds() {
+		if end.Died() {
+			list = append(list, core.Identity{NS: end.NS, ID: end.ID})
 		}
 	}
 	return list
@@ -42,13 +46,13 @@ func (r *Reader) PingedIdentities() (list []core.Identity) {
 
 // LatestSpec returns the spec of the live lease of an id, or else that of its end record.
 func (r *Reader) LatestSpec(ns, id string) (lease.Spec, bool) {
-	if l, lives := r.leases.Get(ns, id); lives {
+	if l, alive := r.leases.Get(ns, id); alive {
 		return l.Spec, true
 	}
 
-	c, ended := r.history.EndRecord(ns, id)
-	spec, _ := c.Spec()
-	spec.Service = c.Service
+	end, ended := r.history.EndRecord(ns, id)
+	spec, _ := end.Spec()
+	spec.Service = end.Service
 	return spec, ended
 }
 
