@@ -9,7 +9,7 @@ import (
 // Entry is the content of one Raft log entry: commands that are applied in order and
 // share one time.
 type Entry struct {
-	Wall     int64  // Unix milliseconds on the proposer's clock; for people
+	Wall     int64  // Unix milliseconds on the proposer's clock; for display
 	Advance  uint32 // lease-clock milliseconds since the proposer's last entry; without effect in the first of a term
 	Proposer string // node id
 	Commands []Command
@@ -28,27 +28,37 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	if at.Index <= s.core.Index {
 		return s.replayEntry(at, e)
 	}
-	before := s.core.ClusterMS
+
+	// Advance the clocks first: all commands of the entry see the same time.
+	clusterMSBefore := s.core.ClusterMS
 	s.stampEntry(at, e)
+
+	// Apply the commands in order.
 	out := Outcome{Index: at.Index, Results: s.entry.makeResults(len(e.Commands))}
 	for i, c := range e.Commands {
 		s.entry.moment = lease.NewMoment(at.Index, i)
 		out.Results[i] = s.applyCommand(c)
 	}
+
+	// Do the work that needs no command: children follow their parents, and each topic catches up
+	// and drops its old records. These steps change replicated state, so their order is fixed.
 	s.cascade()
 	s.presence.EndEntry(s.retention.LastSeen)
 	s.history.EndEntry()
 	s.leases.DropRestedHolds()
 	s.locks.EndEntry()
 	for _, t := range s.topics {
-		t.EndEntry(before)
+		t.EndEntry(clusterMSBefore)
 	}
+
+	// Move the entry's changes into the outcome, so that the next entry starts with none.
 	out.Revision = s.core.Revision
-	out.Events, s.entry.events = s.entry.events, nil
-	out.Holds, s.entry.begun = s.entry.begun, 0
+	out.Events = s.entry.events
+	s.entry.events = nil
+	out.Holds = s.entry.holdsBegun
+	s.entry.holdsBegun = 0
 	out.Mail = s.mail.TakeNotified()
-	changed, acquired := s.locks.TakeChanges()
-	out.Locks, out.Acquired = changed, acquired
+	out.Locks, out.Acquired = s.locks.TakeChanges()
 	out.Flush = out.flushHint()
 	return out
 }
@@ -56,11 +66,15 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 // stampEntry sets the position and the times of the state to those of an entry.
 func (s *State) stampEntry(at Position, e *Entry) {
 	s.core.ClusterMS = core.AddMS(s.core.ClusterMS, s.clockAdvance(at, e))
-	s.core.Index, s.core.Term = at.Index, at.Term
+	s.core.Index = at.Index
+	s.core.Term = at.Term
 	s.replay.at = at.Index
+
 	s.entry.wallBefore = s.core.Wall
 	s.core.Wall = nextWall(s.core.Rules, s.core.Wall, e.Wall)
-	s.entry.wall, s.entry.proposer, s.entry.again = s.core.Wall, e.Proposer, false
+	s.entry.wall = s.core.Wall
+	s.entry.proposer = e.Proposer
+	s.entry.replayed = false
 }
 
 // clockAdvance returns by how much an entry advances the cluster time. The first
@@ -79,31 +93,43 @@ func (s *State) unchangedResult(code core.Code) Result {
 	return Result{Code: code, Revision: s.core.Revision}
 }
 
-// emitEvent adds an event with the current revision. before is the lease before the
-// event, l the lease after it, and c the certificate of the lease that ended; each is
-// nil if there is none.
-func (s *State) emitEvent(kind history.EventType, before, l *lease.Lease, c *lease.EndRecord) {
-	ev := history.Event{Revision: s.core.Revision, Type: kind, At: s.core.Wall, Lease: l, Before: before, EndRecord: c}
-	if l != nil {
-		ev.NS, ev.ID, ev.Service, ev.Epoch = l.NS, l.ID, l.Spec.Service, l.Epoch
+// emitEvent adds an event with the current revision. before and after are the lease before and
+// after the event, and ended is the end record of the lease that ended. Each is nil if there is none.
+func (s *State) emitEvent(kind history.EventType, before, after *lease.Lease, ended *lease.EndRecord) {
+	ev := history.Event{
+		Revision:  s.core.Revision,
+		Type:      kind,
+		At:        s.core.Wall,
+		Lease:     after,
+		Before:    before,
+		EndRecord: ended,
+	}
+	if after != nil {
+		ev.NS = after.NS
+		ev.ID = after.ID
+		ev.Service = after.Spec.Service
+		ev.Epoch = after.Epoch
 	} else {
-		ev.NS, ev.ID, ev.Service, ev.Epoch = c.NS, c.ID, c.Service, c.Epoch
+		ev.NS = ended.NS
+		ev.ID = ended.ID
+		ev.Service = ended.Service
+		ev.Epoch = ended.Epoch
 	}
 
-	owner := s.presence.ChangeOf(before, l, c != nil)
+	owner := s.presence.ChangeOf(before, after, ended != nil)
 	ev.OwnerFirst = owner.First
 	ev.OwnerLast = owner.Last
 	ev.OwnerStatus = owner.Status
 	ev.LastSeen = owner.LastSeen
 
-	if c != nil {
+	if ended != nil {
 		s.presence.MarkChanged(before)
 	}
 	s.entry.events = append(s.entry.events, ev)
 	s.history.AddEvent(&ev)
 }
 
-// Reuse gives the memory of an outcome's results to later entries. The caller must
+// Reuse lets later entries reuse the memory of an outcome's results. The caller must
 // not read the results afterwards.
 func (r *Replica) Reuse(o *Outcome) {
 	for i := range o.Results {
@@ -111,25 +137,29 @@ func (r *Replica) Reuse(o *Outcome) {
 			r.entry.beats = beats
 		}
 	}
+
 	clear(o.Results)
-	r.entry.results, o.Results = o.Results[:0], nil
+	r.entry.results = o.Results[:0]
+	o.Results = nil
 }
 
 // makeResults returns a slice for the results of n commands.
-func (t *entryContext) makeResults(n int) []Result {
-	room := t.results
-	if t.results = nil; room == nil || cap(room) < n {
+func (e *entryContext) makeResults(n int) []Result {
+	spare := e.results
+	e.results = nil
+	if spare == nil || cap(spare) < n {
 		return make([]Result, n)
 	}
-	return room[:n]
+	return spare[:n]
 }
 
 // makeBeatResults returns a slice for the results of n beats. It may hold old results, so the
 // caller must write every element.
-func (t *entryContext) makeBeatResults(n int) []BeatResult {
-	room := t.beats
-	if t.beats = nil; room == nil || cap(room) < n {
+func (e *entryContext) makeBeatResults(n int) []BeatResult {
+	spare := e.beats
+	e.beats = nil
+	if spare == nil || cap(spare) < n {
 		return make([]BeatResult, n)
 	}
-	return room[:n]
+	return spare[:n]
 }

@@ -13,15 +13,15 @@ const cascadeStep = 500
 // cascade brings the next children in line with their parents.
 func (s *State) cascade() {
 	for range s.cascadeStep {
-		slot, some := s.leases.NextUnsettledChild()
-		if !some {
+		slot, ok := s.leases.NextUnsettledChild()
+		if !ok {
 			return
 		}
 		s.settleChild(slot)
 	}
 }
 
-// settleChild ends, holds or releases a child, as its parent was.
+// settleChild ends, holds or releases a child, so that it matches its parent.
 func (s *State) settleChild(slot uint32) {
 	l := s.leases.At(slot)
 	if _, alive := s.leases.ParentOf(l); !alive {
@@ -34,25 +34,38 @@ func (s *State) settleChild(slot uint32) {
 		s.setLeaseState(slot, lease.Held, l.State, history.EventHeld)
 		return
 	}
+
 	s.setLeaseState(slot, l.Resumes(), 0, history.EventReleased)
-	s.timer.Renew(slot, l.TTL) // its holder gets the time to renew it, too
+	s.timer.Renew(slot, l.TTL) // the child's holder needs time to renew it, too
 }
 
-// endOrphan ends a child for the cause of its parent's end. An event of the type replaced brings a
-// new lease, so the children of a parent that was taken over have left.
-func (s *State) endOrphan(slot uint32, parent uint64) {
-	how, kind := ending{cause: lease.CauseLeft, withParent: true}, history.EventLeft
-	if c := s.history.End(parent); c != nil && c.Cause == lease.CauseExpired {
-		how.cause, how.overdueMS, how.stallMS, kind = lease.CauseExpired, uint32(min(c.OverdueMS, math.MaxUint32)), c.LeaderStallMS, history.EventExpired
-	} else if c != nil && c.Cause == lease.CauseEvicted {
-		how.cause, how.evictedBy, kind = lease.CauseEvicted, c.EvictedBy, history.EventEvicted
-	} else if c != nil {
-		how.failed, how.reason = c.Failed, c.Reason
+// endOrphan ends a child with the cause of its parent's end. An event of type replaced announces a
+// new lease, so the children of a parent that was taken over count as having left.
+func (s *State) endOrphan(slot uint32, parentEpoch uint64) {
+	how := ending{cause: lease.CauseLeft, withParent: true}
+	kind := history.EventLeft
+
+	if parent := s.history.End(parentEpoch); parent != nil {
+		switch parent.Cause {
+		case lease.CauseExpired:
+			kind = history.EventExpired
+			how.cause = lease.CauseExpired
+			how.overdueMS = uint32(min(parent.OverdueMS, math.MaxUint32))
+			how.stallMS = parent.LeaderStallMS
+		case lease.CauseEvicted:
+			kind = history.EventEvicted
+			how.cause = lease.CauseEvicted
+			how.evictedBy = parent.EvictedBy
+		default:
+			how.failed = parent.Failed
+			how.reason = parent.Reason
+		}
 	}
+
 	s.endByCommand(slot, how, kind)
 }
 
-// LimitCascade replaces the steps of cascades and of mail, so that a small simulation has long cascades.
+// LimitCascade sets how many children and mailboxes catch up in one entry, so that a small simulation has long cascades.
 // All replicas of a cluster need the same step, so a node never calls it.
 func (r *Replica) LimitCascade(step int) {
 	r.cascadeStep = step

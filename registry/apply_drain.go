@@ -10,6 +10,7 @@ import (
 // that by reporting a pass. It is drained if somebody asked for it, which no check undoes, and which
 // may outlast the lease. This file has those rules, which apply from DrainRules on.
 
+// mustDrain reports whether the id has a kept drain that applies to a lease with this spec.
 func (s *State) mustDrain(ns, id string, spec *lease.Spec) bool {
 	return spec.ObeysKeptDrain(s.core.Rules) && s.tables.KeepsDrain(ns, id)
 }
@@ -18,7 +19,8 @@ func (s *State) mustDrain(ns, id string, spec *lease.Spec) bool {
 // comes under that drain when it gets an address, or when the rules level rises.
 func (s *State) applyKeptDrain(l *lease.Lease) {
 	if s.core.Rules >= core.PingedDrainRules && !l.Drains() && s.mustDrain(l.NS, l.ID, &l.Spec) {
-		*l = (&Patch{State: new(lease.Draining)}).patched(*l)
+		drain := Patch{State: new(lease.Draining)}
+		*l = drain.patched(*l)
 	}
 }
 
@@ -33,7 +35,8 @@ func updateEvent(before, after *lease.Lease) history.EventType {
 // inheritsDrain reports whether a new lease begins drained. The lease that it replaces has ended by now.
 func (s *State) inheritsDrain(c *Grant) bool {
 	if c.Continues != 0 {
-		if earlier := s.history.EndOfEpoch(c.NS, c.ID, c.Continues); earlier != nil && earlier.Drained {
+		earlier := s.history.EndOfEpoch(c.NS, c.ID, c.Continues)
+		if earlier != nil && earlier.Drained {
 			return true
 		}
 	}
@@ -44,17 +47,23 @@ func (s *State) inheritsDrain(c *Grant) bool {
 // A check without a state is the holder's report.
 func (s *State) resolveDrain(c *Patch, l *lease.Lease) (*lease.State, *lease.CheckResult) {
 	state, check := c.State, c.Check
-	switch {
-	case s.core.Rules < core.DrainRules || state != nil || check == nil:
-	case l.IsDrained():
-		check = nil
-	case check.Critical:
-		state = new(lease.Draining)
-	default:
-		state = new(lease.Alive)
+
+	isReport := state == nil && check != nil
+	if isReport && s.core.Rules >= core.DrainRules {
+		switch {
+		case l.IsDrained():
+			check = nil
+		case check.Critical:
+			state = new(lease.Draining)
+		default:
+			state = new(lease.Alive)
+		}
 	}
+
+	// No patch undoes a kept drain.
 	if state != nil && *state == lease.Alive && s.mustDrain(l.NS, l.ID, &l.Spec) {
-		state, check = new(lease.Draining), &lease.CheckResult{}
+		state = new(lease.Draining)
+		check = &lease.CheckResult{}
 	}
 	return state, check
 }

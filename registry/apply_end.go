@@ -9,10 +9,11 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// ending says how a lease ends. If the judge has not measured the age of the last renewal,
-// the certificate computes it from wall times.
+// ending says how a lease ends.
 type ending struct {
-	cause      lease.Cause
+	cause lease.Cause
+	// measured says that the leader has measured ageMS, the age of the last renewal. Otherwise the
+	// end record gets an age that is computed from wall times.
 	measured   bool
 	ageMS      uint32
 	overdueMS  uint32
@@ -24,25 +25,41 @@ type ending struct {
 	keepsMail  bool   // the same owner takes the id over
 }
 
-// endLease removes a live lease from every index and adds its certificate, which has the
-// current revision. It returns both the lease as it was and the certificate.
+// endByCommand ends a lease with a revision and an event of its own.
+func (s *State) endByCommand(slot uint32, how ending, kind history.EventType) Result {
+	s.core.NextRevision()
+	before, ended := s.endLease(slot, how)
+	s.emitEvent(kind, before, nil, ended)
+	return Result{Revision: s.core.Revision, EndRecord: ended}
+}
+
+// endLease removes a live lease from every topic, and adds its end record. It returns the lease
+// as it was, and the end record. The caller takes a new revision first, and emits the event afterwards.
 func (s *State) endLease(slot uint32, how ending) (*lease.Lease, *lease.EndRecord) {
+	// Copy the lease and build its end record while the slot is still valid.
 	before := new(s.leases.Copy(slot))
-	c := s.newEnd(slot, how)
-	c.Drained = s.core.Rules >= core.DrainRules && before.IsDrained() && !s.tables.KeepsDrain(before.NS, before.ID) // a kept drain ends with its record
+	end := s.newEnd(slot, how)
+	if s.core.Rules >= core.DrainRules && before.IsDrained() {
+		// A kept drain has a record of its own, and must end when that record is deleted.
+		end.Drained = !s.tables.KeepsDrain(before.NS, before.ID)
+	}
+
+	// Update presence and mail, which need the live lease.
 	if before.Spec.IsDevice() {
 		s.presence.NoteLastSeen(before, how.cause)
 	}
 	if !how.keepsMail {
 		s.mail.AbandonCopies(s.leases.At(slot).Box)
 	}
+
+	// Free the slot, leave the lock's queue, and add the end record to the history.
 	s.removeLease(slot)
-	s.endContender(&c.EndRecord)
-	s.history.AddEnd(c)
-	return before, &c.EndRecord
+	s.endContender(&end.EndRecord)
+	s.history.AddEnd(end)
+	return before, &end.EndRecord
 }
 
-// removeLease removes a lease from every table. It undoes addLease.
+// removeLease removes a lease from the timer, its owner and the lease table. It undoes addLease.
 func (s *State) removeLease(slot uint32) {
 	l := s.leases.At(slot)
 	s.timer.Stop(slot)
@@ -53,34 +70,53 @@ func (s *State) removeLease(slot uint32) {
 	s.leases.Remove(slot)
 }
 
+// newEnd builds the end record of a live lease, with the current revision.
 func (s *State) newEnd(slot uint32, how ending) *history.End {
 	l := s.leases.At(slot)
-	g := s.leases.Group(l.Group)
-	renewed := s.leases.RenewedAt(l)
-	age := uint64(max(0, s.core.Wall-renewed))
+	group := s.leases.Group(l.Group)
+
+	renewedAt := s.leases.RenewedAt(l)
+	ageMS := uint64(max(0, s.core.Wall-renewedAt))
 	if how.measured {
-		age = uint64(how.ageMS)
+		ageMS = uint64(how.ageMS)
 	}
 	if s.core.Rules < core.RenewedAtRules {
-		renewed = 0
+		renewedAt = 0
 	}
-	c := &history.End{
+
+	end := &history.End{
 		EndRecord: lease.EndRecord{
-			NS: g.NS(), ID: l.ID(), Service: g.Service, Epoch: l.Epoch, Cause: how.cause,
-			At: s.core.Wall, Revision: s.core.Revision, Leader: s.entry.proposer, Term: s.core.Term, LastSeq: l.Seq,
-			LastRenewalAgeMS: age, TTL: l.TTL, OverdueMS: uint64(how.overdueMS), Missed: l.Missed(),
-			LeaderStallMS: how.stallMS, RenewedAt: renewed, EvictedBy: how.evictedBy, WithParent: how.withParent,
-			Failed: how.failed, Reason: how.reason,
+			NS:               group.NS(),
+			ID:               l.ID(),
+			Service:          group.Service,
+			Epoch:            l.Epoch,
+			Cause:            how.cause,
+			At:               s.core.Wall,
+			Revision:         s.core.Revision,
+			Leader:           s.entry.proposer,
+			Term:             s.core.Term,
+			LastSeq:          l.Seq,
+			LastRenewalAgeMS: ageMS,
+			TTL:              l.TTL,
+			OverdueMS:        uint64(how.overdueMS),
+			Missed:           l.Missed(),
+			LeaderStallMS:    how.stallMS,
+			RenewedAt:        renewedAt,
+			EvictedBy:        how.evictedBy,
+			WithParent:       how.withParent,
+			Failed:           how.failed,
+			Reason:           how.reason,
 		},
 		Key: l.Packed.Origin().Key,
 	}
 	if s.core.Rules >= core.PresenceRules {
-		c.Details, c.Port = l.Packed.Details(), l.Port
+		end.Details = l.Packed.Details()
+		end.Port = l.Port
 	}
 	if s.core.Rules >= core.FleetRules {
-		c.Granted = l.Granted
+		end.Granted = l.Granted
 	}
-	return c
+	return end
 }
 
 // Leave ends a lease because its holder asked for it.
@@ -107,7 +143,11 @@ func (c *Leave) encode(dst []byte) []byte {
 	if c.Failed {
 		kind = kindLeaveFailed
 	}
-	dst = binary.AppendUvarint(record.AppendString(record.AppendString(kind.append(dst), c.NS), c.ID), c.Epoch)
+
+	dst = kind.append(dst)
+	dst = record.AppendString(dst, c.NS)
+	dst = record.AppendString(dst, c.ID)
+	dst = binary.AppendUvarint(dst, c.Epoch)
 	if c.Failed {
 		dst = record.AppendString(dst, c.Reason)
 	}
@@ -115,14 +155,19 @@ func (c *Leave) encode(dst []byte) []byte {
 }
 
 func (*Leave) decode(r *reader, kind commandKind) Command {
-	c := &Leave{NS: r.Text(), ID: r.Text(), Epoch: r.Uvarint(), Failed: kind == kindLeaveFailed}
+	c := &Leave{
+		NS:     r.Text(),
+		ID:     r.Text(),
+		Epoch:  r.Uvarint(),
+		Failed: kind == kindLeaveFailed,
+	}
 	if c.Failed {
 		c.Reason = r.Text()
 	}
 	return c
 }
 
-// apply ends a lease for its holder. A repeated Leave gets the same certificate. So does
+// apply ends a lease for its holder. A repeated Leave gets the same end record. So does
 // one that frees the blocked slot of a lock.
 func (c *Leave) apply(s *State) Result {
 	slot, alive := s.leases.FindID(c.NS, c.ID)
@@ -133,8 +178,15 @@ func (c *Leave) apply(s *State) Result {
 		}
 		return s.endByCommand(slot, how, history.EventLeft)
 	}
-	freed := !s.entry.inTxn && s.locks.Release(c.NS, c.ID, c.Epoch) // a former holder that leaves has stopped
-	switch old := s.history.EndOfEpoch(c.NS, c.ID, c.Epoch); {
+
+	// A former holder of a lock that leaves has stopped working, so its blocked slot is free.
+	freed := false
+	if !s.entry.inTxn {
+		freed = s.locks.Release(c.NS, c.ID, c.Epoch)
+	}
+
+	old := s.history.EndOfEpoch(c.NS, c.ID, c.Epoch)
+	switch {
 	case old != nil && freed:
 		return Result{Revision: s.core.Revision, EndRecord: &old.EndRecord}
 	case old != nil && old.Cause == lease.CauseLeft:
@@ -154,21 +206,32 @@ func (*Evict) effect() effect { return changesRecords }
 func (c *Evict) size() int    { return namedSize(c.NS, c.ID) + len(c.By) }
 
 func (c *Evict) encode(dst []byte) []byte {
-	if c.By == "" {
-		return record.AppendString(record.AppendString(kindEvict.append(dst), c.NS), c.ID)
+	kind := kindEvict
+	if c.By != "" {
+		kind = kindEvictBy
 	}
-	return record.AppendString(record.AppendString(record.AppendString(kindEvictBy.append(dst), c.NS), c.ID), c.By)
+
+	dst = kind.append(dst)
+	dst = record.AppendString(dst, c.NS)
+	dst = record.AppendString(dst, c.ID)
+	if c.By != "" {
+		dst = record.AppendString(dst, c.By)
+	}
+	return dst
 }
 
 func (*Evict) decode(r *reader, kind commandKind) Command {
-	c := &Evict{NS: r.Text(), ID: r.Text()}
+	c := &Evict{
+		NS: r.Text(),
+		ID: r.Text(),
+	}
 	if kind == kindEvictBy {
 		c.By = r.Text()
 	}
 	return c
 }
 
-// apply ends the live lease of an id. A repeated Evict gets the same certificate.
+// apply ends the live lease of an id. A repeated Evict gets the same end record.
 func (c *Evict) apply(s *State) Result {
 	if slot, alive := s.leases.FindID(c.NS, c.ID); alive {
 		how := ending{cause: lease.CauseEvicted}
@@ -177,6 +240,7 @@ func (c *Evict) apply(s *State) Result {
 		}
 		return s.endByCommand(slot, how, history.EventEvicted)
 	}
+
 	old := s.history.NewestEnd(c.NS, c.ID)
 	switch {
 	case old == nil:
@@ -184,16 +248,10 @@ func (c *Evict) apply(s *State) Result {
 	case old.Cause == lease.CauseEvicted:
 		return Result{Revision: old.Revision, EndRecord: &old.EndRecord}
 	}
+
 	r := s.unchangedResult(core.Ended)
 	r.EndRecord = &old.EndRecord
 	return r
-}
-
-func (s *State) endByCommand(slot uint32, how ending, kind history.EventType) Result {
-	s.core.NextRevision()
-	before, c := s.endLease(slot, how)
-	s.emitEvent(kind, before, nil, c)
-	return Result{Revision: s.core.Revision, EndRecord: c}
 }
 
 // LeaveIdle ends a lease with Spec.OnClose whose holder has closed its session, unless the lease
@@ -205,19 +263,27 @@ type LeaveIdle struct {
 	Always bool
 }
 
-func (*LeaveIdle) rules() uint32 { return core.PresenceRules }
+// leaveAlways is the flag for LeaveIdle.Always.
+const leaveAlways = 1
 
+func (*LeaveIdle) rules() uint32  { return core.PresenceRules }
 func (*LeaveIdle) effect() effect { return changesRecords }
-
-func (c *LeaveIdle) size() int { return c.Leave.size() }
+func (c *LeaveIdle) size() int    { return c.Leave.size() }
 
 func (c *LeaveIdle) encode(dst []byte) []byte {
-	dst = record.AppendUvarints(record.AppendString(record.AppendString(kindLeaveIdle.append(dst), c.Leave.NS), c.Leave.ID), c.Leave.Epoch, c.Seq)
-	return append(dst, record.Bit(c.Always, 1))
+	dst = kindLeaveIdle.append(dst)
+	dst = record.AppendString(dst, c.Leave.NS)
+	dst = record.AppendString(dst, c.Leave.ID)
+	dst = record.AppendUvarints(dst, c.Leave.Epoch, c.Seq)
+	return append(dst, record.Bit(c.Always, leaveAlways))
 }
 
 func (*LeaveIdle) decode(r *reader, _ commandKind) Command {
-	return &LeaveIdle{Leave{NS: r.Text(), ID: r.Text(), Epoch: r.Uvarint()}, r.Uvarint(), r.Flags(1) != 0}
+	return &LeaveIdle{
+		Leave:  Leave{NS: r.Text(), ID: r.Text(), Epoch: r.Uvarint()},
+		Seq:    r.Uvarint(),
+		Always: r.Flags(leaveAlways) != 0,
+	}
 }
 
 func (c *LeaveIdle) apply(s *State) Result {
@@ -225,7 +291,10 @@ func (c *LeaveIdle) apply(s *State) Result {
 	if !alive || s.leases.At(slot).Epoch != c.Leave.Epoch {
 		return s.WhyNotLive(c.Leave.NS, c.Leave.ID, c.Leave.Epoch)
 	}
-	if l := s.leases.At(slot); l.Seq > c.Seq || !c.Always && !l.Relations().OnClose.Leaves {
+
+	l := s.leases.At(slot)
+	leavesOnClose := c.Always || l.Relations().OnClose.Leaves
+	if l.Seq > c.Seq || !leavesOnClose {
 		return Result{Code: core.StaleSequence, Revision: s.core.Revision, CurrentSeq: l.Seq}
 	}
 	return s.endByCommand(slot, ending{cause: lease.CauseLeft}, history.EventLeft)

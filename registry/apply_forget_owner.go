@@ -6,7 +6,7 @@ import (
 )
 
 // ForgetOwner deletes the mail that waits for an offline owner, and then its last-seen time and its chosen
-// status. Effect counts as for DeleteMail. While mail is left for another command, the owner stays
+// status. Result.Mail counts as for DeleteMail. While mail is left for another command, the owner stays
 // listed, so that an operator sees that the work is unfinished. There is no event.
 //
 // The codes are OK, Duplicate if the owner had no last-seen time, Taken with its oldest device if it has
@@ -21,29 +21,38 @@ func (*ForgetOwner) effect() effect { return changesRecords }
 func (c *ForgetOwner) size() int    { return namedSize(c.NS, c.Owner) + len(c.Mailbox) }
 
 func (c *ForgetOwner) encode(dst []byte) []byte {
-	dst = record.AppendString(kindForgetOwner.append(dst), c.NS)
-	return record.AppendString(record.AppendString(dst, c.Owner), c.Mailbox)
+	dst = kindForgetOwner.append(dst)
+	dst = record.AppendString(dst, c.NS)
+	dst = record.AppendString(dst, c.Owner)
+	return record.AppendString(dst, c.Mailbox)
 }
 
 func (*ForgetOwner) decode(r *reader, _ commandKind) Command {
-	return &ForgetOwner{NS: r.Text(), Owner: r.Text(), Mailbox: r.Text()}
+	return &ForgetOwner{
+		NS:      r.Text(),
+		Owner:   r.Text(),
+		Mailbox: r.Text(),
+	}
 }
 
 func (c *ForgetOwner) apply(s *State) Result {
-	o := s.presence.Find(c.NS, c.Owner)
-	if len(o.Devices) > 0 {
-		slot, _ := s.leases.FindEpoch(o.Devices[0])
+	owner := s.presence.Find(c.NS, c.Owner)
+	if len(owner.Devices) > 0 {
+		slot, _ := s.leases.FindEpoch(owner.Devices[0])
 		return s.presentLease(core.Taken, slot)
 	}
 
 	r := newMailResult(s.mail.DeleteAbandoned(c.NS, c.Owner, s.mailboxOfOwner(c)))
+	if r.Code != core.OK {
+		return r
+	}
+
 	switch {
-	case r.Code != core.OK:
-	case !o.WasSeen():
+	case !owner.WasSeen():
 		r.Code = core.Duplicate
 	case r.Mail.Pending == 0:
 		s.core.NextRevision() // so that a read can wait for the change
-		s.presence.Forget(o)
+		s.presence.Forget(owner)
 		r.Revision = s.core.Revision
 	}
 	return r

@@ -31,7 +31,10 @@ func (c *GrantBatch) size() int {
 	return n
 }
 
-func (c *GrantBatch) encode(dst []byte) []byte { return c.appendGrants(kindGrantBatch.append(dst)) }
+func (c *GrantBatch) encode(dst []byte) []byte {
+	dst = kindGrantBatch.append(dst)
+	return c.appendGrants(dst)
+}
 
 func (c *GrantBatch) appendGrants(dst []byte) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(c.Grants)))
@@ -51,9 +54,11 @@ func (r *reader) grantBatch() GrantBatch {
 func (c *GrantBatch) apply(s *State) Result {
 	outcomes := make([]BeatResult, len(c.Grants))
 	for i := range c.Grants {
-		r := s.grantLease(&c.Grants[i], true)
-		if outcomes[i].Code = r.Code; r.Code == core.OK || r.Code == core.Duplicate {
-			outcomes[i].TTL, outcomes[i].Current = r.Lease.TTL, r.Lease.Epoch
+		r := s.grantLease(&c.Grants[i], enforceQuota)
+		outcomes[i].Code = r.Code
+		if r.Code == core.OK || r.Code == core.Duplicate {
+			outcomes[i].TTL = r.Lease.TTL
+			outcomes[i].Current = r.Lease.Epoch
 		}
 	}
 	return Result{Revision: s.core.Revision, Beats: outcomes}
@@ -67,24 +72,30 @@ type Join struct {
 	Rooms  GrantBatch
 }
 
-func (*Join) rules() uint32 { return core.PeopleRules }
-
+func (*Join) rules() uint32  { return core.PeopleRules }
 func (*Join) effect() effect { return growsState }
-
-func (c *Join) size() int { return c.Device.size() + c.Rooms.size() }
+func (c *Join) size() int    { return c.Device.size() + c.Rooms.size() }
 
 func (c *Join) encode(dst []byte) []byte {
-	return c.Rooms.appendGrants(c.Device.encode(kindJoin.append(dst)))
+	dst = kindJoin.append(dst)
+	dst = c.Device.encode(dst)
+	return c.Rooms.appendGrants(dst)
 }
 
-func (*Join) decode(r *reader, _ commandKind) Command { return &Join{r.innerGrant(), r.grantBatch()} }
+func (*Join) decode(r *reader, _ commandKind) Command {
+	return &Join{
+		Device: r.innerGrant(),
+		Rooms:  r.grantBatch(),
+	}
+}
 
 func (c *Join) apply(s *State) Result {
 	r := c.Device.apply(s)
 	if r.Code != core.OK {
 		return r
 	}
-	rooms := GrantBatch{slices.Clone(c.Rooms.Grants)}
+
+	rooms := GrantBatch{Grants: slices.Clone(c.Rooms.Grants)}
 	for i := range rooms.Grants {
 		rooms.Grants[i].Spec.Parent = lease.Parent{ID: r.Lease.ID, Epoch: r.Lease.Epoch}
 	}

@@ -10,15 +10,15 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// Hold keeps overdue leases from being buried, because too many leases of their scope
-// fell silent at once (see Protection). Like Expire it has no effect on a lease that was
+// Hold keeps overdue leases from expiring, because too many leases of their scope
+// fell silent at once (see expiry.Protection). Like Expire it has no effect on a lease that was
 // renewed since, or in another term. It has none either while the scope rests.
 type Hold struct {
 	Term    uint64
 	NS      string // of the scope
 	Service string // "" for all of the namespace
-	// Reason, MaxHoldMS and RestMS are used by the first Hold of a scope, which begins the
-	// hold. Reason tells people what the judge saw. MaxHoldMS is how long the hold lasts at
+	// Reason, MaxMS and RestMS are used by the first Hold of a scope, which begins the
+	// hold. Reason tells people what the leader saw. MaxMS is how long the hold lasts at
 	// most, and RestMS how long after that, or after a Release, no lease of the scope is
 	// held again, both in milliseconds of cluster time.
 	Reason        string
@@ -28,56 +28,81 @@ type Hold struct {
 
 func (*Hold) rules() uint32  { return 0 }
 func (*Hold) effect() effect { return changesRecords }
+
 func (c *Hold) size() int {
 	return namedSize(c.NS, c.Service) + len(c.Reason) + expirationSize*len(c.Expirations)
 }
 
 func (c *Hold) encode(dst []byte) []byte {
-	dst = record.AppendString(record.AppendString(binary.AppendUvarint(kindHold.append(dst), c.Term), c.NS), c.Service)
-	dst = binary.AppendUvarint(record.AppendString(dst, c.Reason), c.MaxMS)
-	return appendExpirations(binary.AppendUvarint(dst, c.RestMS), c.Expirations)
+	dst = kindHold.append(dst)
+	dst = binary.AppendUvarint(dst, c.Term)
+	dst = record.AppendString(dst, c.NS)
+	dst = record.AppendString(dst, c.Service)
+	dst = record.AppendString(dst, c.Reason)
+	dst = binary.AppendUvarint(dst, c.MaxMS)
+	dst = binary.AppendUvarint(dst, c.RestMS)
+	return appendExpirations(dst, c.Expirations)
 }
 
 func (*Hold) decode(r *reader, _ commandKind) Command {
 	return &Hold{
-		Term: r.Uvarint(), NS: r.Text(), Service: r.Text(), Reason: r.Text(),
-		MaxMS: r.Uvarint(), RestMS: r.Uvarint(), Expirations: r.expirations(),
+		Term:        r.Uvarint(),
+		NS:          r.Text(),
+		Service:     r.Text(),
+		Reason:      r.Text(),
+		MaxMS:       r.Uvarint(),
+		RestMS:      r.Uvarint(),
+		Expirations: r.expirations(),
 	}
 }
 
-// apply holds the overdue leases that were not renewed since the judge decided. It does
-// nothing if the judge's term has passed.
+// apply holds the overdue leases that were not renewed since the leader decided. It does
+// nothing if the leader's term has passed.
 func (c *Hold) apply(s *State) Result {
 	if c.Term != s.core.Term || s.unserved {
 		return s.unchangedResult(core.WrongTerm)
 	}
+
 	held := 0
-	for _, b := range c.Expirations {
-		if s.holdLease(c, b) {
+	for _, x := range c.Expirations {
+		if s.holdLease(c, x) {
 			held++
 		}
 	}
+
 	r := s.unchangedResult(core.OK)
 	r.Affected = held
 	return r
 }
 
-func (s *State) holdLease(c *Hold, b expiry.Expiration) bool {
-	slot, alive := s.leases.FindEpoch(b.Epoch)
-	if !alive || s.locks.Contender(b.Epoch) != nil {
+// holdLease holds one overdue lease, and reports whether it did. The first lease of a scope begins the hold.
+func (s *State) holdLease(c *Hold, x expiry.Expiration) bool {
+	slot, alive := s.leases.FindEpoch(x.Epoch)
+	if !alive || s.locks.Contender(x.Epoch) != nil {
 		return false
 	}
+
 	l := s.leases.At(slot)
-	g := s.leases.Group(l.Group)
-	if l.Seq != b.Seq || l.State == lease.Held || l.IsChild() || l.IsPinged() || g.NS() != c.NS || c.Service != "" && g.Service != c.Service {
+	if l.Seq != x.Seq || l.State == lease.Held {
 		return false
 	}
-	if h := s.leases.HoldOf(g.NS(), g.Service); h == nil {
+	if l.IsChild() || l.IsPinged() {
+		return false
+	}
+	group := s.leases.Group(l.Group)
+	inScope := group.NS() == c.NS && (c.Service == "" || group.Service == c.Service)
+	if !inScope {
+		return false
+	}
+
+	hold := s.leases.HoldOf(group.NS(), group.Service)
+	if hold == nil {
 		s.leases.BeginHold(c.NS, c.Service, c.Reason, c.MaxMS, c.RestMS)
-		s.entry.begun++
-	} else if h.HasEnded(s.core.ClusterMS) {
+		s.entry.holdsBegun++
+	} else if hold.HasEnded(s.core.ClusterMS) {
 		return false
 	}
+
 	s.core.NextRevision()
 	s.setLeaseState(slot, lease.Held, l.State, history.EventHeld)
 	return true
@@ -89,8 +114,9 @@ func (s *State) releaseLease(slot uint32) {
 	l := s.leases.At(slot)
 	s.core.NextRevision()
 	s.setLeaseState(slot, l.Resumes(), 0, history.EventReleased)
-	g := s.leases.Group(l.Group)
-	s.leases.DropEmptyHolds(g.NS(), g.Service)
+
+	group := s.leases.Group(l.Group)
+	s.leases.DropEmptyHolds(group.NS(), group.Service)
 }
 
 // setLeaseState changes the state of a lease with the current revision, and adds the event.
@@ -101,7 +127,7 @@ func (s *State) setLeaseState(slot uint32, to, resumes lease.State, kind history
 }
 
 // Release ends the holds of a namespace and of its services, or of one service alone.
-// A held lease stays held until it is renewed, or until the judge buries it like any
+// A held lease stays held until it is renewed, or until the leader expires it like any
 // other silent lease.
 type Release struct {
 	NS      string
@@ -113,17 +139,23 @@ func (*Release) effect() effect { return changesRecords }
 func (c *Release) size() int    { return namedSize(c.NS, c.Service) }
 
 func (c *Release) encode(dst []byte) []byte {
-	return record.AppendString(record.AppendString(kindRelease.append(dst), c.NS), c.Service)
+	dst = kindRelease.append(dst)
+	dst = record.AppendString(dst, c.NS)
+	return record.AppendString(dst, c.Service)
 }
 
 func (*Release) decode(r *reader, _ commandKind) Command {
-	return &Release{NS: r.Text(), Service: r.Text()}
+	return &Release{
+		NS:      r.Text(),
+		Service: r.Text(),
+	}
 }
 
-// apply ends the holds of a namespace or of one service. Their rest begins.
+// apply ends the holds of a namespace or of one service. Their rest period begins.
 func (c *Release) apply(s *State) Result {
 	held := s.leases.HeldIn(c.NS, c.Service)
 	s.leases.ReleaseHolds(c.NS, c.Service)
+
 	r := s.unchangedResult(core.OK)
 	r.Affected = held
 	return r

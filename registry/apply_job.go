@@ -19,7 +19,7 @@ type WriteJob struct {
 	Leaves  bool // with Pings: the lease then ends cleanly, which also clears an earlier death
 }
 
-// Bits among the fields of a WriteJob.
+// The flags of an encoded WriteJob.
 const (
 	jobIfEpoch = 1 << iota
 	jobPings
@@ -38,16 +38,25 @@ func (c *WriteJob) effect() effect {
 }
 
 func (c *WriteJob) encode(dst []byte) []byte {
-	dst = append(kindWriteJob.append(dst), record.Bit(c.IfEpoch != nil, jobIfEpoch)|record.Bit(c.Pings, jobPings)|record.Bit(c.Leaves, jobLeaves))
+	flags := record.Bit(c.IfEpoch != nil, jobIfEpoch) |
+		record.Bit(c.Pings, jobPings) |
+		record.Bit(c.Leaves, jobLeaves)
+
+	dst = kindWriteJob.append(dst)
+	dst = append(dst, flags)
 	if c.IfEpoch != nil {
 		dst = binary.AppendUvarint(dst, *c.IfEpoch)
 	}
-	return c.Ping.appendFields(c.Write.appendFields(dst))
+	dst = c.Write.appendFields(dst)
+	return c.Ping.appendFields(dst)
 }
 
 func (*WriteJob) decode(r *reader, _ commandKind) Command {
 	flags := r.Flags(jobAll)
-	c := &WriteJob{Pings: flags&jobPings != 0, Leaves: flags&jobLeaves != 0}
+	c := &WriteJob{
+		Pings:  flags&jobPings != 0,
+		Leaves: flags&jobLeaves != 0,
+	}
 	if flags&jobIfEpoch != 0 {
 		c.IfEpoch = new(r.Uvarint())
 	}
@@ -60,6 +69,8 @@ func (c *WriteJob) apply(s *State) Result {
 	if c.IfEpoch != nil && *c.IfEpoch != s.leases.EpochOf(c.Ping.NS, c.Ping.ID) {
 		return s.unchangedResult(core.Superseded)
 	}
+
+	// Write the records last, because the ping may still be refused.
 	r := s.unchangedResult(c.Write.check(s))
 	if r.Code == core.OverQuota {
 		r.Code = core.TooManyJobs

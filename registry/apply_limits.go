@@ -11,7 +11,7 @@ import (
 const defaultNamespace = "default"
 
 // LimitNamespaces limits how many ad hoc namespaces may have leases or mail, so that a client
-// cannot multiply its Quotas by inventing names. A Grant or Send that would open one more gets
+// cannot multiply its policy.Quotas by inventing names. A Grant or Send that would open one more gets
 // OverQuota; a Txn is exempt, because the operator or an agent's lease has opened its namespace.
 //
 // A namespace is ad hoc unless it is the default one, it is hidden, or a token or ticket key that is not
@@ -27,7 +27,8 @@ func (*LimitNamespaces) effect() effect { return changesRecords }
 func (*LimitNamespaces) size() int      { return fixedSize }
 
 func (c *LimitNamespaces) encode(dst []byte) []byte {
-	return binary.AppendUvarint(kindLimitNamespaces.append(dst), uint64(c.Max))
+	dst = kindLimitNamespaces.append(dst)
+	return binary.AppendUvarint(dst, uint64(c.Max))
 }
 
 func (*LimitNamespaces) decode(r *reader, _ commandKind) Command {
@@ -45,14 +46,22 @@ func (s *State) AdmitsNamespace(ns string) bool { return !s.overNamespaceLimit(n
 // overNamespaceLimit reports whether a lease or message in ns would open one ad hoc namespace
 // too many.
 func (s *State) overNamespaceLimit(ns string) bool {
-	limit, blocked := s.policy.MaxNamespaces(), s.locks.BlockedByNamespace()
-	if limit == 0 || s.leases.HasNamespace(ns) || s.mail.UsesNamespace(ns) || blocked[ns] > 0 || !s.isAdHoc(ns) {
+	limit := s.policy.MaxNamespaces()
+	if limit == 0 {
 		return false
 	}
-	withMail, n := s.mail.Namespaces()
-	if s.leases.CountNamespaces()+n+len(blocked) < int(limit) {
+
+	blocked := s.locks.BlockedByNamespace()
+	isOpen := s.leases.HasNamespace(ns) || s.mail.UsesNamespace(ns) || blocked[ns] > 0
+	if isOpen || !s.isAdHoc(ns) {
+		return false
+	}
+
+	withMail, mailCount := s.mail.Namespaces()
+	if s.leases.CountNamespaces()+mailCount+len(blocked) < int(limit) {
 		return false // so that only a cluster near its limit has to count
 	}
+
 	var open uint32
 	s.leases.EachNamespace(func(name string) {
 		if s.isAdHoc(name) {
@@ -76,18 +85,17 @@ func (s *State) isAdHoc(ns string) bool {
 	return ns != defaultNamespace && !s.policy.IsBound(ns) && !isHidden(ns)
 }
 
-// SetQuotas sets the quotas. It is no part of Serve, because the cluster may reach
+// SetQuotas sets the quotas. It is not part of Serve, because the cluster may reach
 // TokenRules in the middle of a term. The codes are OK and RulesTooOld.
 type SetQuotas struct{ Quotas policy.Quotas }
 
-func (*SetQuotas) rules() uint32 { return core.TokenRules }
-
+func (*SetQuotas) rules() uint32  { return core.TokenRules }
 func (*SetQuotas) effect() effect { return changesRecords }
-
-func (*SetQuotas) size() int { return fixedSize }
+func (*SetQuotas) size() int      { return fixedSize }
 
 func (c *SetQuotas) encode(dst []byte) []byte {
-	return c.Quotas.Append(kindSetQuotas.append(dst))
+	dst = kindSetQuotas.append(dst)
+	return c.Quotas.Append(dst)
 }
 
 func (*SetQuotas) decode(r *reader, _ commandKind) Command {
@@ -99,12 +107,13 @@ func (c *SetQuotas) apply(s *State) Result {
 	return s.unchangedResult(core.OK)
 }
 
-// overLeaseQuota tells whether a namespace has no room for one more lease.
+// overLeaseQuota reports whether one more lease would exceed the quota of a namespace.
 func (s *State) overLeaseQuota(ns string) bool {
 	quota := s.policy.Quotas().Leases
 	if quota == 0 {
 		return false
 	}
+
 	leases := s.presence.Count(ns, "").Leases
 	if isHidden(ns) {
 		leases -= s.presence.Count(ns, AnchoredService).Leases

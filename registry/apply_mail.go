@@ -15,7 +15,7 @@ type Send struct {
 	Message mail.MessageID
 	TTL     uint64 // milliseconds of cluster time
 	Body    mail.Body
-	// Sender is charged for the message: SenderToken or another prefix, and a name. It needs
+	// Sender is charged for the message: mail.SenderToken or another prefix, and a name. It needs
 	// SenderRules, and may be empty.
 	Sender string
 	// Strict hides the later messages of the mailbox from readers until this one is acknowledged,
@@ -28,16 +28,46 @@ type Send struct {
 
 func (c *Send) rules() uint32 { return messageRules(0, c.Sender, c.Strict, c.After) }
 func (*Send) effect() effect  { return growsState }
+
 func (c *Send) size() int {
 	return namedSize(c.NS, c.ID) + len(c.Body.From) + len(c.Body.Data) + len(c.Sender) + len(c.After)
 }
 
 func (c *Send) encode(dst []byte) []byte {
-	dst = append(record.AppendString(record.AppendString(appendKindAndSender(dst, kindSend, kindSendAs, c.Sender), c.NS), c.ID), c.Message[:]...)
-	return appendContent(binary.AppendUvarint(dst, c.TTL), &c.Body, c.Strict, c.After)
+	dst = appendKindAndSender(dst, kindSend, kindSendAs, c.Sender)
+	dst = record.AppendString(dst, c.NS)
+	dst = record.AppendString(dst, c.ID)
+	dst = append(dst, c.Message[:]...)
+	dst = binary.AppendUvarint(dst, c.TTL)
+	return appendContent(dst, &c.Body, c.Strict, c.After)
 }
 
-// messageRules returns the rules level of a message that needs the given one without its options.
+func (*Send) decode(r *reader, kind commandKind) Command {
+	c := &Send{
+		Sender:  r.sender(kind == kindSendAs),
+		NS:      r.Text(),
+		ID:      r.Text(),
+		Message: r.messageID(),
+		TTL:     r.Uvarint(),
+	}
+	c.Body, c.Strict, c.After = r.content()
+	return c
+}
+
+func (c *Send) apply(s *State) Result {
+	p := mail.Post{
+		NS:      c.NS,
+		Message: c.Message,
+		TTL:     c.TTL,
+		Body:    c.Body,
+		Sender:  c.Sender,
+		Strict:  c.Strict,
+		After:   c.After,
+	}
+	return newMailResult(s.mail.Send(&p, c.ID))
+}
+
+// messageRules returns the rules level of a message. level is the level that it needs without options.
 func messageRules(level uint32, sender string, strict bool, after mail.MessageID) uint32 {
 	if strict || after != (mail.MessageID{}) {
 		return core.StrictRules
@@ -55,34 +85,35 @@ const (
 // appendContent appends the fields of a message that its sender sets.
 func appendContent(dst []byte, b *mail.Body, strict bool, after mail.MessageID) []byte {
 	hasAfter := after != mail.MessageID{}
-	dst = append(record.AppendString(dst, b.From), record.Bit(b.Binary, contentBinary)|record.Bit(strict, contentStrict)|record.Bit(hasAfter, contentAfter))
+	flags := record.Bit(b.Binary, contentBinary) |
+		record.Bit(strict, contentStrict) |
+		record.Bit(hasAfter, contentAfter)
+
+	dst = record.AppendString(dst, b.From)
+	dst = append(dst, flags)
 	if hasAfter {
 		dst = append(dst, after[:]...)
 	}
-	return append(binary.AppendUvarint(dst, uint64(len(b.Data))), b.Data...)
+	dst = binary.AppendUvarint(dst, uint64(len(b.Data)))
+	return append(dst, b.Data...)
 }
 
 // content reads what appendContent has appended. Data aliases the input.
-func (r *reader) content() (_ mail.Body, strict bool, after mail.MessageID) {
-	from := r.Text()
+func (r *reader) content() (body mail.Body, strict bool, after mail.MessageID) {
+	body.From = r.Text()
+
 	flags := r.Flags(contentBinary | contentStrict | contentAfter)
+	body.Binary = flags&contentBinary != 0
+	strict = flags&contentStrict != 0
 	if flags&contentAfter != 0 {
-		if after = r.messageID(); after == (mail.MessageID{}) {
+		after = r.messageID()
+		if after == (mail.MessageID{}) {
 			r.Fail()
 		}
 	}
-	return mail.Body{From: from, Binary: flags&contentBinary != 0, Data: r.Bytes()}, flags&contentStrict != 0, after
-}
 
-func (*Send) decode(r *reader, kind commandKind) Command {
-	c := &Send{Sender: r.sender(kind == kindSendAs), NS: r.Text(), ID: r.Text(), Message: r.messageID(), TTL: r.Uvarint()}
-	c.Body, c.Strict, c.After = r.content()
-	return c
-}
-
-func (c *Send) apply(s *State) Result {
-	p := mail.Post{NS: c.NS, Message: c.Message, TTL: c.TTL, Body: c.Body, Sender: c.Sender, Strict: c.Strict, After: c.After}
-	return newMailResult(s.mail.Send(&p, c.ID))
+	body.Data = r.Bytes()
+	return body, strict, after
 }
 
 // Ack ends messages: all up to an offset, or those in Messages. With an epoch it has an
@@ -99,12 +130,22 @@ func (*Ack) effect() effect { return changesRecords }
 func (c *Ack) size() int    { return namedSize(c.NS, c.ID) + len(mail.MessageID{})*len(c.Messages) }
 
 func (c *Ack) encode(dst []byte) []byte {
-	dst = binary.AppendUvarint(record.AppendString(record.AppendString(kindAck.append(dst), c.NS), c.ID), c.Epoch)
-	return appendMessageIDs(binary.AppendUvarint(dst, c.UpTo), c.Messages)
+	dst = kindAck.append(dst)
+	dst = record.AppendString(dst, c.NS)
+	dst = record.AppendString(dst, c.ID)
+	dst = binary.AppendUvarint(dst, c.Epoch)
+	dst = binary.AppendUvarint(dst, c.UpTo)
+	return appendMessageIDs(dst, c.Messages)
 }
 
 func (*Ack) decode(r *reader, _ commandKind) Command {
-	return &Ack{NS: r.Text(), ID: r.Text(), Epoch: r.Uvarint(), UpTo: r.Uvarint(), Messages: r.messageIDs()}
+	return &Ack{
+		NS:       r.Text(),
+		ID:       r.Text(),
+		Epoch:    r.Uvarint(),
+		UpTo:     r.Uvarint(),
+		Messages: r.messageIDs(),
+	}
 }
 
 func (c *Ack) apply(s *State) Result {
@@ -124,22 +165,37 @@ type Redeliver struct {
 	Deliveries []mail.Delivery
 }
 
+// deliverySize bounds the size of an encoded mail.Delivery, in bytes.
+const deliverySize = 16
+
 func (*Redeliver) rules() uint32  { return core.RedeliveryRules }
 func (*Redeliver) effect() effect { return changesRecords }
 func (c *Redeliver) size() int    { return namedSize(c.NS, c.ID) + deliverySize*len(c.Deliveries) }
 
 func (c *Redeliver) encode(dst []byte) []byte {
-	dst = binary.AppendUvarint(record.AppendString(record.AppendString(kindRedeliver.append(dst), c.NS), c.ID), uint64(len(c.Deliveries)))
+	dst = kindRedeliver.append(dst)
+	dst = record.AppendString(dst, c.NS)
+	dst = record.AppendString(dst, c.ID)
+	dst = binary.AppendUvarint(dst, uint64(len(c.Deliveries)))
 	for _, d := range c.Deliveries {
-		dst = binary.AppendUvarint(binary.AppendUvarint(dst, d.Offset), uint64(d.Attempts))
+		dst = binary.AppendUvarint(dst, d.Offset)
+		dst = binary.AppendUvarint(dst, uint64(d.Attempts))
 	}
 	return dst
 }
 
 func (*Redeliver) decode(r *reader, _ commandKind) Command {
-	c := &Redeliver{NS: r.Text(), ID: r.Text()}
-	for n := r.Count(2); n > 0 && !r.Failed(); n-- {
-		c.Deliveries = append(c.Deliveries, mail.Delivery{Offset: r.Uvarint(), Attempts: r.Uvarint32()})
+	const smallestDelivery = 2
+
+	c := &Redeliver{
+		NS: r.Text(),
+		ID: r.Text(),
+	}
+	for n := r.Count(smallestDelivery); n > 0 && !r.Failed(); n-- {
+		c.Deliveries = append(c.Deliveries, mail.Delivery{
+			Offset:   r.Uvarint(),
+			Attempts: r.Uvarint32(),
+		})
 	}
 	return c
 }
@@ -151,9 +207,6 @@ func (c *Redeliver) apply(s *State) Result {
 	return s.unchangedResult(core.OK)
 }
 
-// deliverySize bounds the size of an encoded Delivery, in bytes.
-const deliverySize = 16
-
 // Redelivery returns the command to commit when these messages are handed to a reader, or nil
 // if none is needed.
 func (s *State) Redelivery(ns, id string, messages []mail.Message) *Redeliver {
@@ -164,12 +217,14 @@ func (s *State) Redelivery(ns, id string, messages []mail.Message) *Redeliver {
 			deliveries = append(deliveries, d)
 		}
 	}
+
 	if deliveries == nil || s.core.Rules < core.RedeliveryRules {
 		return nil
 	}
 	return &Redeliver{NS: ns, ID: id, Deliveries: deliveries}
 }
 
+// newMailResult converts a result of package mail.
 func newMailResult(r mail.Result) Result {
 	result := Result{Code: r.Code, Revision: r.Revision}
 	if r.Accepted() {

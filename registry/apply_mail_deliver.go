@@ -37,33 +37,52 @@ type Deliver struct {
 func (c *Deliver) rules() uint32 {
 	return messageRules(core.PresenceRules, c.Sender, c.Strict, c.After)
 }
+
 func (*Deliver) effect() effect { return growsState }
 
 func (c *Deliver) size() int {
-	return namedSize(c.NS, c.Owner) + len(c.Service) + len(c.Body.From) + len(c.Body.Data) + len(c.Sender) + len(c.After)
+	content := len(c.Body.From) + len(c.Body.Data) + len(c.After)
+	return namedSize(c.NS, c.Owner) + len(c.Service) + len(c.Sender) + content
 }
 
 func (c *Deliver) encode(dst []byte) []byte {
 	dst = appendKindAndSender(dst, kindDeliver, kindDeliverAs, c.Sender)
-	dst = record.AppendString(record.AppendString(record.AppendString(dst, c.NS), c.Owner), c.Service)
-	return appendContent(binary.AppendUvarint(append(dst, c.Message[:]...), c.TTL), &c.Body, c.Strict, c.After)
+	dst = record.AppendString(dst, c.NS)
+	dst = record.AppendString(dst, c.Owner)
+	dst = record.AppendString(dst, c.Service)
+	dst = append(dst, c.Message[:]...)
+	dst = binary.AppendUvarint(dst, c.TTL)
+	return appendContent(dst, &c.Body, c.Strict, c.After)
 }
 
 func (*Deliver) decode(r *reader, kind commandKind) Command {
 	c := &Deliver{
-		Sender: r.sender(kind == kindDeliverAs), NS: r.Text(), Owner: r.Text(), Service: r.Text(),
-		Message: r.messageID(), TTL: r.Uvarint(),
+		Sender:  r.sender(kind == kindDeliverAs),
+		NS:      r.Text(),
+		Owner:   r.Text(),
+		Service: r.Text(),
+		Message: r.messageID(),
+		TTL:     r.Uvarint(),
 	}
 	c.Body, c.Strict, c.After = r.content()
 	return c
 }
 
 func (c *Deliver) apply(s *State) Result {
-	p := mail.Post{NS: c.NS, Message: c.Message, TTL: c.TTL, Body: c.Body, Sender: c.Sender, Strict: c.Strict, After: c.After}
-	done, r := s.mail.Deliver(&p, c.Owner, c.Service)
+	p := mail.Post{
+		NS:      c.NS,
+		Message: c.Message,
+		TTL:     c.TTL,
+		Body:    c.Body,
+		Sender:  c.Sender,
+		Strict:  c.Strict,
+		After:   c.After,
+	}
+	fanout, r := s.mail.Deliver(&p, c.Owner, c.Service)
+
 	result := Result{Code: r.Code, Revision: r.Revision}
 	if r.Accepted() {
-		result.Fanout = new(done)
+		result.Fanout = new(fanout)
 	}
 	return result
 }

@@ -23,8 +23,8 @@ type Nack struct {
 	NS, ID   string
 	Epoch    uint64 // 0: do not check who holds the id
 	Messages []mail.MessageID
-	// Attempt is the number of this nack, as its sender counts them. Only messages of
-	// which it is the next nack are changed, so that a repeated Nack has no effect. 0: all.
+	// Attempt is the number of this nack, as its sender counts them. A message changes only if
+	// this is its next nack, so that a repeated Nack has no effect. 0 changes every message.
 	Attempt uint32
 	Reason  string
 
@@ -51,20 +51,26 @@ func (c *Nack) rules() uint32 {
 }
 
 func (*Nack) effect() effect { return changesRecords }
+
 func (c *Nack) size() int {
 	return namedSize(c.NS, c.ID) + len(mail.MessageID{})*len(c.Messages) + len(c.Reason)
 }
 
 func (c *Nack) encode(dst []byte) []byte {
-	if flags := c.flags(); flags == 0 {
+	flags := c.flags()
+	if flags == 0 {
 		dst = kindNack.append(dst)
 	} else {
-		dst = append(kindNackWith.append(dst), flags)
+		dst = kindNackWith.append(dst)
+		dst = append(dst, flags)
 	}
 
-	dst = binary.AppendUvarint(record.AppendString(record.AppendString(dst, c.NS), c.ID), c.Epoch)
+	dst = record.AppendString(dst, c.NS)
+	dst = record.AppendString(dst, c.ID)
+	dst = binary.AppendUvarint(dst, c.Epoch)
 	dst = appendMessageIDs(dst, c.Messages)
-	return record.AppendString(binary.AppendUvarint(dst, uint64(c.Attempt)), c.Reason)
+	dst = binary.AppendUvarint(dst, uint64(c.Attempt))
+	return record.AppendString(dst, c.Reason)
 }
 
 func (*Nack) decode(r *reader, kind commandKind) Command {
@@ -108,18 +114,25 @@ func (*Requeue) effect() effect { return growsState }
 func (c *Requeue) size() int    { return namedSize(c.NS, c.ID) }
 
 func (c *Requeue) encode(dst []byte) []byte {
-	return append(record.AppendString(record.AppendString(kindRequeue.append(dst), c.NS), c.ID), c.Message[:]...)
+	dst = kindRequeue.append(dst)
+	dst = record.AppendString(dst, c.NS)
+	dst = record.AppendString(dst, c.ID)
+	return append(dst, c.Message[:]...)
 }
 
 func (*Requeue) decode(r *reader, _ commandKind) Command {
-	return &Requeue{NS: r.Text(), ID: r.Text(), Message: r.messageID()}
+	return &Requeue{
+		NS:      r.Text(),
+		ID:      r.Text(),
+		Message: r.messageID(),
+	}
 }
 
 func (c *Requeue) apply(s *State) Result {
 	return newMailResult(s.mail.Requeue(c.NS, c.ID, c.Message))
 }
 
-// Discard makes dead letters expire, and skips the other messages that it names. Effect.Acked
+// Discard makes dead letters expire, and skips the other messages that it names. mail.Effect.Acked
 // counts them. The codes are OK, NoMessage and RulesTooOld.
 type Discard struct {
 	NS, ID   string
@@ -131,12 +144,18 @@ func (*Discard) effect() effect { return changesRecords }
 func (c *Discard) size() int    { return namedSize(c.NS, c.ID) + len(mail.MessageID{})*len(c.Messages) }
 
 func (c *Discard) encode(dst []byte) []byte {
-	dst = record.AppendString(record.AppendString(kindDiscard.append(dst), c.NS), c.ID)
+	dst = kindDiscard.append(dst)
+	dst = record.AppendString(dst, c.NS)
+	dst = record.AppendString(dst, c.ID)
 	return appendMessageIDs(dst, c.Messages)
 }
 
 func (*Discard) decode(r *reader, _ commandKind) Command {
-	return &Discard{NS: r.Text(), ID: r.Text(), Messages: r.messageIDs()}
+	return &Discard{
+		NS:       r.Text(),
+		ID:       r.Text(),
+		Messages: r.messageIDs(),
+	}
 }
 
 func (c *Discard) apply(s *State) Result {

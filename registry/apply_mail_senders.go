@@ -8,7 +8,7 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// rulesWithSender returns the rules level of a command that needs the given one without a sender.
+// rulesWithSender returns the rules level of a command. level is the level that it needs without a sender.
 func rulesWithSender(level uint32, sender string) uint32 {
 	if sender != "" {
 		return core.SenderRules
@@ -22,37 +22,43 @@ func appendKindAndSender(dst []byte, plain, withSender commandKind, sender strin
 	if sender == "" {
 		return plain.append(dst)
 	}
-	return record.AppendString(withSender.append(dst), sender)
+	dst = withSender.append(dst)
+	return record.AppendString(dst, sender)
 }
 
-func (r *reader) sender(present bool) (sender string) {
-	if present {
-		if sender = r.Text(); sender == "" {
-			r.Fail()
-		}
+// sender reads the sender that appendKindAndSender has appended, if the kind has one.
+func (r *reader) sender(present bool) string {
+	if !present {
+		return ""
+	}
+
+	sender := r.Text()
+	if sender == "" {
+		r.Fail()
 	}
 	return sender
 }
 
-// LimitOwnerMail limits the mail that is charged to each sender with the prefix SenderOwner.
+// LimitOwnerMail limits the mail that is charged to each sender with the prefix mail.SenderOwner.
 //
 // Recipients decide how many copies a message has and how long they stay, so a refusal would let them
 // silence the sender. At the limit the sender's oldest copies expire instead. A message is refused
 // only if
 //
-//   - it would drop a copy within CopyGraceMS: OwnerMailFull. Older copies stay dropped;
+//   - it would drop a copy within mail.CopyGraceMS: OwnerMailFull. Older copies stay dropped;
 //   - the originals that wait for owners, which are never dropped, would exceed half of the limit:
 //     OwnerWaitingFull;
 //   - its own copies do not fit beside these originals: OwnerMailTooLarge.
 //
-// The sender's copies give way in the same manner to Quotas.MailBytes and Limits.TotalBytes, whose
-// codes then replace OwnerMailFull. If dropping all of them would not be enough, none is dropped.
+// The sender's copies are dropped in the same way to keep within policy.Quotas.MailBytes and
+// mail.Limits.TotalBytes, whose codes then replace OwnerMailFull. If dropping all of them would not
+// be enough, none is dropped.
 //
 // Half of the limit also bounds what the devices of one owner receive.
 //
 // The codes of LimitOwnerMail itself are OK and RulesTooOld.
 type LimitOwnerMail struct {
-	Bytes uint64 // 0 takes DefaultOwnerMail
+	Bytes uint64 // 0 takes policy.DefaultOwnerMail
 }
 
 func (*LimitOwnerMail) rules() uint32  { return core.SenderRules }
@@ -60,7 +66,8 @@ func (*LimitOwnerMail) effect() effect { return changesRecords }
 func (*LimitOwnerMail) size() int      { return fixedSize }
 
 func (c *LimitOwnerMail) encode(dst []byte) []byte {
-	return binary.AppendUvarint(kindLimitOwnerMail.append(dst), c.Bytes)
+	dst = kindLimitOwnerMail.append(dst)
+	return binary.AppendUvarint(dst, c.Bytes)
 }
 
 func (*LimitOwnerMail) decode(r *reader, _ commandKind) Command {
@@ -73,17 +80,17 @@ func (c *LimitOwnerMail) apply(s *State) Result {
 }
 
 // DeleteMail makes pending messages and dead letters expire at once, so readers see a gap. It ends
-// at most MaxDeleted; Effect.Acked counts them, and Effect.Pending those that are left for
+// at most mail.MaxDeleted. In Result.Mail, Acked counts them, and Pending those that are left for
 // another command. The first of Mailbox, Owner and Sender that is not empty selects the mail.
 //
 // The codes are OK, Busy, NoMessage and RulesTooOld.
 type DeleteMail struct {
 	NS      string
 	Mailbox string // the mail of this id
-	Owner   string // the mail that waits for this owner, and that in the mailboxes of its devices
+	Owner   string // the mail that waits for this owner, and the mail of its devices
 	Sender  string // the mail that is charged to this sender, with all copies
-	// Message, unless it is nil, selects one message to Owner with its copies. Effect.Message then has its
-	// state, which stays MessageAcked if a device was faster. It needs FleetRules.
+	// Message, unless it is nil, selects one message to Owner with its copies. Result.Mail then has its
+	// state, which stays mail.MessageAcked if a device was faster. It needs FleetRules.
 	Message *mail.MessageID
 }
 
@@ -101,10 +108,13 @@ func (c *DeleteMail) encode(dst []byte) []byte {
 	if c.Message == nil {
 		dst = kindDeleteMail.append(dst)
 	} else {
-		dst = append(kindDeleteMessage.append(dst), c.Message[:]...)
+		dst = kindDeleteMessage.append(dst)
+		dst = append(dst, c.Message[:]...)
 	}
-	dst = record.AppendString(record.AppendString(dst, c.NS), c.Mailbox)
-	return record.AppendString(record.AppendString(dst, c.Owner), c.Sender)
+	dst = record.AppendString(dst, c.NS)
+	dst = record.AppendString(dst, c.Mailbox)
+	dst = record.AppendString(dst, c.Owner)
+	return record.AppendString(dst, c.Sender)
 }
 
 func (*DeleteMail) decode(r *reader, kind commandKind) Command {
@@ -112,7 +122,13 @@ func (*DeleteMail) decode(r *reader, kind commandKind) Command {
 	if kind == kindDeleteMessage {
 		message = new(r.messageID())
 	}
-	return &DeleteMail{NS: r.Text(), Mailbox: r.Text(), Owner: r.Text(), Sender: r.Text(), Message: message}
+	return &DeleteMail{
+		NS:      r.Text(),
+		Mailbox: r.Text(),
+		Owner:   r.Text(),
+		Sender:  r.Text(),
+		Message: message,
+	}
 }
 
 func (c *DeleteMail) apply(s *State) Result {

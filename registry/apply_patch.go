@@ -26,7 +26,7 @@ type Patch struct {
 	Person *PersonPatch // it needs PeopleRules
 }
 
-// Bits that say which fields a Patch changes.
+// The flags that say which fields a Patch changes.
 const (
 	patchState = 1 << iota
 	patchAddress
@@ -39,17 +39,18 @@ const (
 	patchAll = 1<<iota - 1
 )
 
+// checkCritical is the flag for Patch.Check.Critical.
+const checkCritical = 1
+
 func (c *Patch) rules() uint32 {
-	if c.Person != nil && c.Person.Stamp != (lease.ProfileStamp{}) {
+	switch {
+	case c.Person != nil && c.Person.Stamp != (lease.ProfileStamp{}):
 		return core.ProfileRules
-	}
-	if c.Person != nil && c.Person.Written != nil {
+	case c.Person != nil && c.Person.Written != nil:
 		return core.MetaOrderRules
-	}
-	if c.Person != nil {
+	case c.Person != nil:
 		return core.PeopleRules
-	}
-	if c.Merge != nil || c.Check != nil {
+	case c.Merge != nil || c.Check != nil:
 		return core.PresenceRules
 	}
 	return 0
@@ -81,11 +82,21 @@ func (c *Patch) size() int {
 }
 
 func (c *Patch) encode(dst []byte) []byte {
-	dst = record.AppendString(record.AppendString(kindPatch.append(dst), c.NS), c.ID)
+	flags := record.Bit(c.State != nil, patchState) |
+		record.Bit(c.Address != nil, patchAddress) |
+		record.Bit(c.Port != nil, patchPort) |
+		record.Bit(c.Tags != nil, patchTags) |
+		record.Bit(c.Meta != nil, patchMeta) |
+		record.Bit(c.Merge != nil, patchMerge) |
+		record.Bit(c.Check != nil, patchCheck) |
+		record.Bit(c.Person != nil, patchPerson)
+
+	dst = kindPatch.append(dst)
+	dst = record.AppendString(dst, c.NS)
+	dst = record.AppendString(dst, c.ID)
 	dst = binary.AppendUvarint(dst, c.Epoch)
-	dst = append(dst, record.Bit(c.State != nil, patchState)|record.Bit(c.Address != nil, patchAddress)|
-		record.Bit(c.Port != nil, patchPort)|record.Bit(c.Tags != nil, patchTags)|record.Bit(c.Meta != nil, patchMeta)|
-		record.Bit(c.Merge != nil, patchMerge)|record.Bit(c.Check != nil, patchCheck)|record.Bit(c.Person != nil, patchPerson))
+	dst = append(dst, flags)
+
 	if c.State != nil {
 		dst = append(dst, byte(*c.State))
 	}
@@ -102,10 +113,12 @@ func (c *Patch) encode(dst []byte) []byte {
 		dst = lease.AppendPairs(dst, *c.Meta)
 	}
 	if c.Merge != nil {
-		dst = record.AppendStrings(lease.AppendPairs(dst, c.Merge.Set), c.Merge.Remove)
+		dst = lease.AppendPairs(dst, c.Merge.Set)
+		dst = record.AppendStrings(dst, c.Merge.Remove)
 	}
 	if c.Check != nil {
-		dst = record.AppendString(append(dst, record.Bit(c.Check.Critical, 1)), c.Check.Output)
+		dst = append(dst, record.Bit(c.Check.Critical, checkCritical))
+		dst = record.AppendString(dst, c.Check.Output)
 	}
 	if c.Person != nil {
 		dst = c.Person.append(dst)
@@ -114,30 +127,41 @@ func (c *Patch) encode(dst []byte) []byte {
 }
 
 func (*Patch) decode(r *reader, _ commandKind) Command {
-	c := &Patch{NS: r.Text(), ID: r.Text(), Epoch: r.Uvarint()}
-	named := r.Flags(patchAll)
-	if named&patchState != 0 {
+	c := &Patch{
+		NS:    r.Text(),
+		ID:    r.Text(),
+		Epoch: r.Uvarint(),
+	}
+
+	flags := r.Flags(patchAll)
+	if flags&patchState != 0 {
 		c.State = new(lease.State(r.Byte()))
 	}
-	if named&patchAddress != 0 {
+	if flags&patchAddress != 0 {
 		c.Address = new(r.Text())
 	}
-	if named&patchPort != 0 {
+	if flags&patchPort != 0 {
 		c.Port = new(r.Uvarint16())
 	}
-	if named&patchTags != 0 {
+	if flags&patchTags != 0 {
 		c.Tags = new(r.Texts())
 	}
-	if named&patchMeta != 0 {
+	if flags&patchMeta != 0 {
 		c.Meta = new(lease.ReadPairs(&r.Reader))
 	}
-	if named&patchMerge != 0 {
-		c.Merge = &lease.MetaMerge{Set: lease.ReadPairs(&r.Reader), Remove: r.Texts()}
+	if flags&patchMerge != 0 {
+		c.Merge = &lease.MetaMerge{
+			Set:    lease.ReadPairs(&r.Reader),
+			Remove: r.Texts(),
+		}
 	}
-	if named&patchCheck != 0 {
-		c.Check = &lease.CheckResult{Critical: r.Flags(1) != 0, Output: r.Text()}
+	if flags&patchCheck != 0 {
+		c.Check = &lease.CheckResult{
+			Critical: r.Flags(checkCritical) != 0,
+			Output:   r.Text(),
+		}
 	}
-	if named&patchPerson != 0 {
+	if flags&patchPerson != 0 {
 		c.Person = r.personPatch()
 	}
 	return c
@@ -147,13 +171,16 @@ func (c *Patch) apply(s *State) Result {
 	if c.Person != nil && s.presence.IsBusy() {
 		return s.unchangedResult(core.Busy)
 	}
+
 	r := s.withNewestProfile(c).applyToLease(s)
 	if c.Person == nil || r.Code != core.OK || r.Lease.Spec.Owner == "" {
 		return r
 	}
-	o := s.presence.Find(c.NS, r.Lease.Spec.Owner)
-	s.presence.Choose(o, c.ID, c.Person.Choice)
-	s.presence.SettleStatus(o)
+
+	// The owner's status may change this lease again, so read it once more for the result.
+	owner := s.presence.Find(c.NS, r.Lease.Spec.Owner)
+	s.presence.Choose(owner, c.ID, c.Person.Choice)
+	s.presence.SettleStatus(owner)
 	return s.presentLease(core.OK, r.Lease.Slot)
 }
 
@@ -164,6 +191,8 @@ func (c *Patch) applyToLease(s *State) Result {
 	if !alive || s.leases.At(slot).Epoch != c.Epoch {
 		return s.refuseHolder(c.NS, c.ID, c.Epoch)
 	}
+
+	// Make the changes on a copy, since the patch may still be refused.
 	before := s.leases.Copy(slot)
 	resolved := *c
 	resolved.State, resolved.Check = s.resolveDrain(c, &before)
@@ -175,18 +204,27 @@ func (c *Patch) applyToLease(s *State) Result {
 	if c.Merge != nil && len(after.Spec.Meta) > lease.MaxMetaPairs {
 		return s.unchangedResult(core.TooMuchMeta)
 	}
-	if visible := s.presence.WritePatchedMeta(c.metaPatch(), &before, &after); !visible {
+
+	// A change that no client can see gets no event.
+	visible := s.presence.WritePatchedMeta(c.metaPatch(), &before, &after)
+	if !visible {
 		if !lease.SameContent(&before, &after) { // only the order of writes has changed
 			s.core.NextRevision()
 			s.leases.Repack(slot, &after.Spec)
 		}
 		return s.presentLease(core.OK, slot)
 	}
+
 	s.core.NextRevision()
 	s.rewriteLease(slot, &after)
 	l := new(s.leases.Copy(slot))
 	s.emitEvent(updateEvent(&before, l), &before, l, nil)
-	return Result{Revision: s.core.Revision, Lease: l, Previous: s.previousTraffic(&before, l), RemainingMS: s.timer.RemainingInEntry(slot)}
+	return Result{
+		Revision:    s.core.Revision,
+		Lease:       l,
+		Previous:    s.previousTraffic(&before, l),
+		RemainingMS: s.timer.RemainingInEntry(slot),
+	}
 }
 
 // patched returns l with the changes of c. A held lease stays held, and gets the state of c
@@ -220,6 +258,8 @@ func (c *Patch) patched(l lease.Lease) lease.Lease {
 	if c.Person != nil && l.Spec.Owner != "" {
 		c.Person.applyTo(&l.Spec.Person)
 	}
+
+	// Only a draining lease keeps a check, and only a critical one.
 	if !l.Spec.Check.Critical || !l.Drains() {
 		l.Spec.Check = lease.CheckResult{}
 	}
@@ -240,7 +280,8 @@ func (c *Patch) keepHost(before, after []lease.Pair) []lease.Pair {
 		return after
 	}
 
-	return (&lease.MetaMerge{Set: []lease.Pair{before[host]}}).ApplyTo(after)
+	addHost := lease.MetaMerge{Set: []lease.Pair{before[host]}}
+	return addHost.ApplyTo(after)
 }
 
 // rewriteLease replaces the lease in a slot by a changed one.

@@ -9,11 +9,11 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// Ping registers or renews the pinged lease of an id, without an epoch. What it leaves out keeps
-// the value of the live lease, or of the id's newest end record if that is of a pinged lease.
+// Ping registers or renews the pinged lease of an id, without an epoch. An omitted field keeps
+// its value from the live lease, or from the id's newest end record if that lease was pinged.
 //
 // The codes are OK, Taken (the id has a lease that is not pinged), OverQuota, TooMuchMeta and
-// RulesTooOld. The result has the Lease, or after a failure the Certificate.
+// RulesTooOld. The result has the Lease, or after a failure the EndRecord.
 type Ping struct {
 	NS, ID     string
 	TTL        uint32 // milliseconds; 0 keeps it
@@ -31,7 +31,7 @@ type Ping struct {
 	Reason string
 }
 
-// Bits among the fields of a Ping.
+// The flags of an encoded Ping.
 const (
 	pingService = 1 << iota
 	pingAddress
@@ -58,9 +58,17 @@ func (c *Ping) size() int {
 func (c *Ping) encode(dst []byte) []byte { return c.appendFields(kindPing.append(dst)) }
 
 func (c *Ping) appendFields(dst []byte) []byte {
-	dst = record.AppendUvarints(record.AppendString(record.AppendString(dst, c.NS), c.ID), uint64(c.TTL), uint64(c.DefaultTTL))
-	dst = append(dst, record.Bit(c.Service != nil, pingService)|record.Bit(c.Address != nil, pingAddress)|
-		record.Bit(c.Port != nil, pingPort)|record.Bit(c.Tags != nil, pingTags)|record.Bit(c.Failed, pingFailed))
+	flags := record.Bit(c.Service != nil, pingService) |
+		record.Bit(c.Address != nil, pingAddress) |
+		record.Bit(c.Port != nil, pingPort) |
+		record.Bit(c.Tags != nil, pingTags) |
+		record.Bit(c.Failed, pingFailed)
+
+	dst = record.AppendString(dst, c.NS)
+	dst = record.AppendString(dst, c.ID)
+	dst = record.AppendUvarints(dst, uint64(c.TTL), uint64(c.DefaultTTL))
+	dst = append(dst, flags)
+
 	if c.Service != nil {
 		dst = record.AppendString(dst, *c.Service)
 	}
@@ -73,28 +81,42 @@ func (c *Ping) appendFields(dst []byte) []byte {
 	if c.Tags != nil {
 		dst = record.AppendStrings(dst, *c.Tags)
 	}
-	return record.AppendString(record.AppendStrings(lease.AppendPairs(dst, c.Meta.Set), c.Meta.Remove), c.Reason)
+
+	dst = lease.AppendPairs(dst, c.Meta.Set)
+	dst = record.AppendStrings(dst, c.Meta.Remove)
+	return record.AppendString(dst, c.Reason)
 }
 
 func (*Ping) decode(r *reader, _ commandKind) Command { return r.ping() }
 
 func (r *reader) ping() *Ping {
-	c := &Ping{NS: r.Text(), ID: r.Text(), TTL: r.Uvarint32(), DefaultTTL: r.Uvarint32()}
-	named := r.Flags(pingAll)
-	if named&pingService != 0 {
+	c := &Ping{
+		NS:         r.Text(),
+		ID:         r.Text(),
+		TTL:        r.Uvarint32(),
+		DefaultTTL: r.Uvarint32(),
+	}
+
+	flags := r.Flags(pingAll)
+	if flags&pingService != 0 {
 		c.Service = new(r.Text())
 	}
-	if named&pingAddress != 0 {
+	if flags&pingAddress != 0 {
 		c.Address = new(r.Text())
 	}
-	if named&pingPort != 0 {
+	if flags&pingPort != 0 {
 		c.Port = new(r.Uvarint16())
 	}
-	if named&pingTags != 0 {
+	if flags&pingTags != 0 {
 		c.Tags = new(r.Texts())
 	}
-	c.Meta = lease.MetaMerge{Set: lease.ReadPairs(&r.Reader), Remove: r.Texts()}
-	c.Failed, c.Reason = named&pingFailed != 0, r.Text()
+
+	c.Meta = lease.MetaMerge{
+		Set:    lease.ReadPairs(&r.Reader),
+		Remove: r.Texts(),
+	}
+	c.Failed = flags&pingFailed != 0
+	c.Reason = r.Text()
 	return c
 }
 
@@ -113,42 +135,62 @@ func (c *Ping) apply(s *State) Result { return c.applyAndEnd(s, c.Failed) }
 
 // applyAndEnd applies the ping, and then ends the lease if ends is set.
 func (c *Ping) applyAndEnd(s *State, ends bool) Result {
+	// Start from the live lease, or else from the id's last pinged lease.
 	slot, alive := s.leases.FindID(c.NS, c.ID)
 	var last lease.Lease
-	if !alive {
+	if alive {
+		last = s.leases.Copy(slot)
+		if !last.Spec.Pinged {
+			return s.presentLease(core.Taken, slot)
+		}
+	} else {
 		last = s.lastPinged(c.NS, c.ID)
-	} else if last = s.leases.Copy(slot); !last.Spec.Pinged {
-		return s.presentLease(core.Taken, slot)
 	}
-	g := &Grant{NS: c.NS, ID: c.ID, Spec: c.update(last.Spec), TTL: cmp.Or(c.TTL, last.TTL, c.DefaultTTL), Draining: last.Drains()}
-	var r Result
-	switch {
-	case len(g.Spec.Meta) > lease.MaxMetaPairs:
+
+	grant := &Grant{
+		NS:       c.NS,
+		ID:       c.ID,
+		Spec:     c.update(last.Spec),
+		TTL:      cmp.Or(c.TTL, last.TTL, c.DefaultTTL),
+		Draining: last.Drains(),
+	}
+	if len(grant.Spec.Meta) > lease.MaxMetaPairs {
 		return s.unchangedResult(core.TooMuchMeta)
-	case !alive && ends && s.overNamespaceLimit(c.NS):
+	}
+	if !alive && ends && s.overNamespaceLimit(c.NS) {
 		return s.unchangedResult(core.OverQuota)
-	case !alive || g.Spec.Service != last.Spec.Service:
-		r = s.grantLease(g, !ends) // a lease that ends at once takes nothing of the quota
-	default:
+	}
+
+	// Grant a new lease, or renew and update the live one.
+	var r Result
+	if !alive || grant.Spec.Service != last.Spec.Service {
+		quota := enforceQuota
+		if ends { // a lease that ends at once uses no quota
+			quota = ignoreQuota
+		}
+		r = s.grantLease(grant, quota)
+	} else {
 		if !ends {
 			s.leases.Ping(s.leases.At(slot), s.entry.wall)
 			s.restartPinged(slot)
 		}
-		previous := s.updatePinged(slot, g)
+		previous := s.updatePinged(slot, grant)
 		r = s.presentLease(core.OK, slot)
 		r.Previous = previous
 	}
 	if r.Code != core.OK || !ends {
 		return r
 	}
-	return (&Leave{NS: c.NS, ID: c.ID, Epoch: r.Lease.Epoch, Failed: c.Failed, Reason: c.Reason}).apply(s)
+
+	leave := Leave{NS: c.NS, ID: c.ID, Epoch: r.Lease.Epoch, Failed: c.Failed, Reason: c.Reason}
+	return leave.apply(s)
 }
 
-// lastPinged returns the Spec and the TTL of an id's newest end record, if that is of a pinged lease.
+// lastPinged returns the Spec and the TTL of an id's newest end record, if that lease was pinged.
 func (s *State) lastPinged(ns, id string) lease.Lease {
-	if c := s.history.NewestEnd(ns, id); c != nil {
-		if spec, _ := c.Spec(); spec.Pinged {
-			return lease.Lease{Spec: spec, TTL: c.TTL}
+	if end := s.history.NewestEnd(ns, id); end != nil {
+		if spec, _ := end.Spec(); spec.Pinged {
+			return lease.Lease{Spec: spec, TTL: end.TTL}
 		}
 	}
 	return lease.Lease{}
@@ -167,7 +209,8 @@ func (s *State) InheritedByPing(ns, id string) lease.Spec {
 func (s *State) updatePinged(slot uint32, g *Grant) *lease.Lease {
 	before := s.leases.Copy(slot)
 	after := before
-	after.Spec, after.TTL = g.Spec, g.TTL
+	after.Spec = g.Spec
+	after.TTL = g.TTL
 	s.applyKeptDrain(&after)
 	if before.TTL == after.TTL && lease.SameContent(&before, &after) {
 		return nil

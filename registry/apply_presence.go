@@ -16,7 +16,7 @@ type PersonPatch struct {
 	Written *presence.Written  // it needs MetaOrderRules
 }
 
-// Bits that begin an encoded PersonPatch.
+// The flags that begin an encoded PersonPatch.
 const (
 	patchChoice = 1 << iota
 	patchIdle
@@ -28,33 +28,40 @@ const (
 )
 
 func (p *PersonPatch) append(dst []byte) []byte {
-	dst = append(dst, record.Bit(p.Choice != nil, patchChoice)|record.Bit(p.Idle != nil, patchIdle)|
-		record.Bit(p.Idle != nil && *p.Idle, patchIsIdle)|record.Bit(p.Profile != nil, patchProfile)|record.Bit(p.Written != nil, patchWritten)|
-		record.Bit(p.Stamp != lease.ProfileStamp{}, patchStamp))
+	flags := record.Bit(p.Choice != nil, patchChoice) |
+		record.Bit(p.Idle != nil, patchIdle) |
+		record.Bit(p.Idle != nil && *p.Idle, patchIsIdle) |
+		record.Bit(p.Profile != nil, patchProfile) |
+		record.Bit(p.Written != nil, patchWritten) |
+		record.Bit(p.Stamp != lease.ProfileStamp{}, patchStamp)
+
+	dst = append(dst, flags)
 	if p.Choice != nil {
 		dst = p.Choice.Append(dst)
 	}
 	if p.Profile != nil {
 		dst = record.AppendString(dst, *p.Profile)
 	}
-	return p.Stamp.Append(p.Written.Append(dst))
+	dst = p.Written.Append(dst)
+	return p.Stamp.Append(dst)
 }
 
 func (r *reader) personPatch() *PersonPatch {
-	p, bits := new(PersonPatch), r.Flags(patchWholePerson)
-	if bits&patchChoice != 0 {
+	p := new(PersonPatch)
+	flags := r.Flags(patchWholePerson)
+	if flags&patchChoice != 0 {
 		p.Choice = presence.ReadChoice(&r.Reader)
 	}
-	if bits&patchIdle != 0 {
-		p.Idle = new(bits&patchIsIdle != 0)
+	if flags&patchIdle != 0 {
+		p.Idle = new(flags&patchIsIdle != 0)
 	}
-	if bits&patchProfile != 0 {
+	if flags&patchProfile != 0 {
 		p.Profile = new(r.Text())
 	}
-	if bits&patchWritten != 0 {
+	if flags&patchWritten != 0 {
 		p.Written = presence.ReadWritten(&r.Reader)
 	}
-	if bits&patchStamp != 0 {
+	if flags&patchStamp != 0 {
 		p.Stamp = lease.ReadProfileStamp(&r.Reader)
 	}
 	return p
@@ -65,11 +72,12 @@ func (p *PersonPatch) applyTo(person *lease.Person) {
 		person.Idle = *p.Idle
 	}
 	if p.Profile != nil {
-		person.Profile, person.Stamp = *p.Profile, p.Stamp
+		person.Profile = *p.Profile
+		person.Stamp = p.Stamp
 	}
 }
 
-// withNewestProfile returns a Patch whose profile is no older than that of the lease's owner.
+// withNewestProfile returns a Patch whose profile is at least as new as the owner's current profile.
 func (s *State) withNewestProfile(c *Patch) *Patch {
 	if c.Person == nil || c.Person.Profile == nil {
 		return c
@@ -123,9 +131,9 @@ func (s *State) indexOwner(l *lease.Live) {
 	}
 }
 
+// unindexOwner undoes indexOwner.
 func (s *State) unindexOwner(l *lease.Live) {
-	ties := l.Relations()
-	if ties.Owner != "" {
-		s.presence.RemoveLease(s.leases.Group(l.Group).NS(), l, &ties)
+	if relations := l.Relations(); relations.Owner != "" {
+		s.presence.RemoveLease(s.leases.Group(l.Group).NS(), l, &relations)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// RecordRemoval records that the operator has removed a server of Raft, so that no later leader
+// RecordRemoval records that the operator has removed a Raft server, so that no later leader
 // adds it again. It makes no revision. The codes are OK, Duplicate and RulesTooOld.
 type RecordRemoval struct{ Server string }
 
@@ -14,7 +14,8 @@ func (*RecordRemoval) effect() effect { return changesRecords }
 func (c *RecordRemoval) size() int    { return commandOverhead + len(c.Server) }
 
 func (c *RecordRemoval) encode(dst []byte) []byte {
-	return record.AppendString(kindRecordRemoval.append(dst), c.Server)
+	dst = kindRecordRemoval.append(dst)
+	return record.AppendString(dst, c.Server)
 }
 
 func (*RecordRemoval) decode(r *reader, _ commandKind) Command {

@@ -21,8 +21,8 @@ func newerRules(level uint32) error {
 type SetRules struct {
 	Level uint32
 	// FirstRevision is where the revisions of a new cluster begin. It has no effect once
-	// something has happened. Epochs and offsets of mailboxes are never less, so that none
-	// that an earlier cluster gave is given again.
+	// something has happened. Epochs and mailbox offsets are never lower, so the cluster
+	// repeats none that an earlier cluster has issued.
 	FirstRevision uint64
 }
 
@@ -31,11 +31,16 @@ func (*SetRules) effect() effect { return changesRecords }
 func (*SetRules) size() int      { return fixedSize }
 
 func (c *SetRules) encode(dst []byte) []byte {
-	return binary.AppendUvarint(binary.AppendUvarint(kindSetRules.append(dst), uint64(c.Level)), c.FirstRevision)
+	dst = kindSetRules.append(dst)
+	dst = binary.AppendUvarint(dst, uint64(c.Level))
+	return binary.AppendUvarint(dst, c.FirstRevision)
 }
 
 func (*SetRules) decode(r *reader, _ commandKind) Command {
-	c := &SetRules{Level: r.Uvarint32(), FirstRevision: r.Uvarint()}
+	c := &SetRules{
+		Level:         r.Uvarint32(),
+		FirstRevision: r.Uvarint(),
+	}
 	if c.Level > core.LatestRules {
 		r.newer = c.Level
 	}
@@ -47,37 +52,38 @@ func (c *SetRules) apply(s *State) Result {
 		s.inferOrigin()
 	}
 	s.core.Rules = max(s.core.Rules, c.Level)
+
 	if s.core.Rules >= core.FirstRevisionRules && s.core.Revision == 0 && c.FirstRevision > 0 {
 		s.beginAt(c.FirstRevision)
 	}
 	return s.unchangedResult(core.OK)
 }
 
+// beginAt sets the first revision of a state in which nothing has happened.
+func (s *State) beginAt(revision uint64) {
+	s.core.Revision = revision
+	s.core.First = revision
+	s.history.ForgetAllEvents()
+	s.mail.RaiseFloor(revision)
+}
+
 // Rules returns the rules level.
 func (s *State) Rules() uint32 { return s.core.Rules }
 
-// Unchanged tells whether nothing has happened since the cluster began. Tokens and
+// Unchanged reports whether nothing has happened since the cluster began. Tokens and
 // quotas do not count.
 func (s *State) Unchanged() bool { return s.core.Revision-s.skips.total == s.core.First }
 
 // revisionsPerMilli is how many revisions a new cluster, and a restored one, skips for each
 // millisecond since 1970. That is more than any cluster can have used, so that no revision
-// is given twice.
+// is issued twice.
 const revisionsPerMilli = 2048
 
-// FirstRevision returns the revision at which a cluster that begins or is restored
-// at a wall time, in Unix milliseconds, goes on.
+// FirstRevision returns the starting revision of a cluster that is bootstrapped or restored
+// at a wall time, in Unix milliseconds.
 func FirstRevision(wall int64) uint64 { return uint64(max(0, wall)) * revisionsPerMilli }
 
-// beginAt sets the first revision of a state in which nothing has happened.
-func (s *State) beginAt(revision uint64) {
-	s.core.Revision, s.core.First = revision, revision
-	s.history.ForgetAllEvents()
-	s.mail.RaiseFloor(revision)
-}
-
-// wallStepBack is by how many milliseconds the time of an entry must be behind
-// that of the entry before for the cluster to believe it.
+// wallStepBack is the largest step back of the wall clock, in milliseconds, that the cluster ignores.
 const wallStepBack = 1000
 
 // nextWall returns the wall time of an entry. last is the time of the entry before, and next

@@ -7,9 +7,9 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// Serve begins the service of a leader: the leader may judge only after the Serve of its
-// own term has been applied. The first one founds the cluster. Each sets the limits of
-// what is kept, so that all replicas forget the same records. A leader may repeat it to
+// Serve starts a leader's service: the leader may expire leases only after the Serve of its
+// own term has been applied. The first Serve bootstraps the cluster. Each one sets the retention
+// limits, so that all replicas forget the same records. A leader may repeat it to
 // change those limits, see Replica.FitTombstones.
 type Serve struct {
 	Term      uint64
@@ -28,20 +28,25 @@ func (*Serve) effect() effect { return changesRecords }
 func (*Serve) size() int      { return fixedSize }
 
 func (c *Serve) encode(dst []byte) []byte {
-	dst = record.AppendString(binary.AppendUvarint(kindServe.append(dst), c.Term), c.ClusterID)
-	return appendBudget(appendRetention(dst, c.Retention), c.Retention)
+	dst = kindServe.append(dst)
+	dst = binary.AppendUvarint(dst, c.Term)
+	dst = record.AppendString(dst, c.ClusterID)
+	dst = appendRetention(dst, c.Retention)
+	return appendBudget(dst, c.Retention)
 }
 
 func (*Serve) decode(r *reader, _ commandKind) Command {
-	c := &Serve{Term: r.Uvarint(), ClusterID: r.Text(), Retention: r.retention()}
+	c := &Serve{
+		Term:      r.Uvarint(),
+		ClusterID: r.Text(),
+		Retention: r.retention(),
+	}
 	if r.Len() > 0 {
 		c.Retention = r.budget(c.Retention)
 	}
 	return c
 }
 
-// apply begins the service of a leader, founds the cluster and sets the limits of
-// what is kept.
 func (c *Serve) apply(s *State) Result {
 	switch {
 	case c.Term != s.core.Term:
@@ -49,7 +54,9 @@ func (c *Serve) apply(s *State) Result {
 	case s.clusterID != "" && c.ClusterID != s.clusterID:
 		return s.unchangedResult(core.ForeignCluster)
 	}
-	s.clusterID, s.unserved = c.ClusterID, false
+
+	s.clusterID = c.ClusterID
+	s.unserved = false
 	s.setRetention(c.Retention)
 	return s.unchangedResult(core.OK)
 }

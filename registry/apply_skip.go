@@ -61,7 +61,9 @@ func (s *State) skipTarget() uint64 {
 // WasSkipped reports whether this state has passed over a revision at one of the last starts of a
 // sole voter. A client that has such a revision got it from a state that an older copy has replaced.
 func (s *State) WasSkipped(revision uint64) bool {
-	return slices.ContainsFunc(s.skips.newest, func(k skip) bool { return k.from < revision && revision < k.to })
+	return slices.ContainsFunc(s.skips.newest, func(k skip) bool {
+		return k.from < revision && revision < k.to
+	})
 }
 
 // skip is the effect of one SkipRevisions. The state has had both revisions, and none between them.
@@ -99,9 +101,14 @@ func (k *skips) encode(dst []byte) []byte {
 }
 
 func (k *skips) decode(r *reader) {
+	const smallestSkip = 2
+
 	k.total = r.Uvarint()
-	k.newest = make([]skip, r.Count(2))
+	k.newest = make([]skip, r.Count(smallestSkip))
 	for i := range k.newest {
-		k.newest[i] = skip{from: r.Uvarint(), to: r.Uvarint()}
+		k.newest[i] = skip{
+			from: r.Uvarint(),
+			to:   r.Uvarint(),
+		}
 	}
 }

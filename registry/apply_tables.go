@@ -30,7 +30,8 @@ func (c *WriteIncidents) size() int {
 }
 
 func (c *WriteIncidents) encode(dst []byte) []byte {
-	return c.appendFields(kindWriteIncidents.append(dst))
+	dst = kindWriteIncidents.append(dst)
+	return c.appendFields(dst)
 }
 
 func (c *WriteIncidents) appendFields(dst []byte) []byte {
@@ -38,7 +39,10 @@ func (c *WriteIncidents) appendFields(dst []byte) []byte {
 	for _, list := range [...][]tables.Record{c.If, c.Records} {
 		dst = binary.AppendUvarint(dst, uint64(len(list)))
 		for _, r := range list {
-			dst = record.AppendString(record.AppendString(record.AppendString(append(dst, r.Table), r.NS), r.Name), r.Value)
+			dst = append(dst, r.Table)
+			dst = record.AppendString(dst, r.NS)
+			dst = record.AppendString(dst, r.Name)
+			dst = record.AppendString(dst, r.Value)
 		}
 	}
 	return dst
@@ -47,10 +51,20 @@ func (c *WriteIncidents) appendFields(dst []byte) []byte {
 func (*WriteIncidents) decode(r *reader, _ commandKind) Command { return r.writeIncidents() }
 
 func (r *reader) writeIncidents() *WriteIncidents {
-	c := &WriteIncidents{Limit: r.Uvarint32(), LimitPerNS: r.Uvarint32()}
+	const smallestRecord = 4
+
+	c := &WriteIncidents{
+		Limit:      r.Uvarint32(),
+		LimitPerNS: r.Uvarint32(),
+	}
 	for _, list := range [...]*[]tables.Record{&c.If, &c.Records} {
-		for range r.Count(4) {
-			*list = append(*list, tables.Record{Key: tables.Key{Table: r.Byte(), NS: r.Text(), Name: r.Text()}, Value: r.Text()})
+		for range r.Count(smallestRecord) {
+			key := tables.Key{
+				Table: r.Byte(),
+				NS:    r.Text(),
+				Name:  r.Text(),
+			}
+			*list = append(*list, tables.Record{Key: key, Value: r.Text()})
 		}
 	}
 	return c
@@ -64,6 +78,7 @@ func (c *WriteIncidents) apply(s *State) Result {
 	return s.unchangedResult(code)
 }
 
+// check returns OK if the conditions and the limits hold, or else the code of the refusal.
 func (c *WriteIncidents) check(s *State) core.Code {
 	for _, r := range c.If {
 		if s.tables.Get(r.Key) != r.Value {
@@ -83,6 +98,15 @@ func (c *WriteIncidents) put(s *State) {
 	s.forgetUndeclared(c.Records)
 }
 
+// forgetUndeclared drops the pinned end records of the ids whose declarations a write has deleted.
+func (s *State) forgetUndeclared(written []tables.Record) {
+	for _, r := range written {
+		if id, declares := r.DeclaredID(); declares && !s.tables.IsDeclared(r.NS, id) {
+			s.history.ForgetPinned(core.Identity{NS: r.NS, ID: id})
+		}
+	}
+}
+
 // CheckIncidents returns OK if the conditions and the limits of a command hold now, or else its code. It writes nothing.
 func (s *State) CheckIncidents(c *WriteIncidents) core.Code { return c.check(s) }
 
@@ -95,13 +119,4 @@ func (s *State) IsEmpty() bool {
 		}
 	}
 	return s.Unchanged()
-}
-
-// forgetUndeclared drops the pinned end records of the ids whose declarations a write has deleted.
-func (s *State) forgetUndeclared(written []tables.Record) {
-	for _, r := range written {
-		if id, declares := r.DeclaredID(); declares && !s.tables.IsDeclared(r.NS, id) {
-			s.history.ForgetPinned(core.Identity{NS: r.NS, ID: id})
-		}
-	}
 }

@@ -20,7 +20,8 @@ func (c *AddTicketKey) size() int {
 }
 
 func (c *AddTicketKey) encode(dst []byte) []byte {
-	return c.Key.Append(kindAddTicketKey.append(dst))
+	dst = kindAddTicketKey.append(dst)
+	return c.Key.Append(dst)
 }
 
 func (*AddTicketKey) decode(r *reader, _ commandKind) Command {
@@ -39,11 +40,16 @@ func (*RevokeTicketKey) effect() effect { return changesRecords }
 func (c *RevokeTicketKey) size() int    { return namedSize(c.NS, c.ID) }
 
 func (c *RevokeTicketKey) encode(dst []byte) []byte {
-	return record.AppendString(record.AppendString(kindRevokeTicketKey.append(dst), c.NS), c.ID)
+	dst = kindRevokeTicketKey.append(dst)
+	dst = record.AppendString(dst, c.NS)
+	return record.AppendString(dst, c.ID)
 }
 
 func (*RevokeTicketKey) decode(r *reader, _ commandKind) Command {
-	return &RevokeTicketKey{NS: r.Text(), ID: r.Text()}
+	return &RevokeTicketKey{
+		NS: r.Text(),
+		ID: r.Text(),
+	}
 }
 
 func (c *RevokeTicketKey) apply(s *State) Result {

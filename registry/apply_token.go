@@ -27,8 +27,9 @@ func (*CreateToken) effect() effect { return changesRecords }
 
 func (c *CreateToken) size() int {
 	t := &c.Token
-	return namedSize(t.ID, t.Name) + len(t.Role) + len(t.Hash) + len(t.CreatedBy) +
-		record.StringsSize(t.Namespaces) + record.StringsSize(t.IDs) + record.StringsSize(t.Services) + record.StringsSize(t.SendTo)
+	n := namedSize(t.ID, t.Name) + len(t.Role) + len(t.Hash) + len(t.CreatedBy)
+	n += record.StringsSize(t.Namespaces) + record.StringsSize(t.IDs)
+	return n + record.StringsSize(t.Services) + record.StringsSize(t.SendTo)
 }
 
 func (c *CreateToken) encode(dst []byte) []byte {
@@ -41,7 +42,10 @@ func (c *CreateToken) encode(dst []byte) []byte {
 	case len(t.Services) > 0:
 		kind = kindCreateServiceToken
 	}
-	return t.AppendOptional(t.Append(kind.append(dst)))
+
+	dst = kind.append(dst)
+	dst = t.Append(dst)
+	return t.AppendOptional(dst)
 }
 
 func (*CreateToken) decode(r *reader, kind commandKind) Command {
@@ -70,12 +74,15 @@ type RevokeToken struct {
 
 func (*RevokeToken) rules() uint32  { return core.TokenRules }
 func (*RevokeToken) effect() effect { return changesRecords }
+
 func (c *RevokeToken) size() int {
 	return commandOverhead + len(c.ID) + len(c.FirstTokens)*len(policy.Token{}.Hash)
 }
 
 func (c *RevokeToken) encode(dst []byte) []byte {
-	dst = binary.AppendUvarint(record.AppendString(kindRevokeToken.append(dst), c.ID), uint64(len(c.FirstTokens)))
+	dst = kindRevokeToken.append(dst)
+	dst = record.AppendString(dst, c.ID)
+	dst = binary.AppendUvarint(dst, uint64(len(c.FirstTokens)))
 	for _, hash := range c.FirstTokens {
 		dst = append(dst, hash[:]...)
 	}

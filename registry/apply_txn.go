@@ -8,14 +8,32 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// Txn changes several leases at once, if none that its proposer has read changed since. The
+// Txn changes several leases at once, unless a lease that its proposer has read has changed since. The
 // codes are OK and, without any effect, Superseded (a condition is false), OverQuota and
-// RulesTooOld. A namespace that has room for one lease takes all grants of a Txn.
+// RulesTooOld. A namespace whose quota allows one more lease takes all grants of a Txn.
 type Txn struct {
 	If []Condition
 	// Then has commands of the types Grant, Patch and Leave. Their results are dropped, so
 	// the conditions must make sure that they succeed.
 	Then []Command
+}
+
+// Condition is true if the live lease of an id has that Lease.Revision, or with 0 if the id
+// has no live lease.
+type Condition struct {
+	NS, ID   string
+	Revision uint64
+}
+
+// txnKinds are the kinds of the commands in a Txn.
+var txnKinds = []commandKind{kindGrant, kindGrantDraining, kindPatch, kindLeave, kindLeaveFailed}
+
+// Grants reports whether the transaction has a Grant.
+func (c *Txn) Grants() bool {
+	return slices.ContainsFunc(c.Then, func(step Command) bool {
+		_, ok := step.(*Grant)
+		return ok
+	})
 }
 
 func (c *Txn) rules() uint32 {
@@ -45,10 +63,14 @@ func (c *Txn) size() int {
 }
 
 func (c *Txn) encode(dst []byte) []byte {
-	dst = binary.AppendUvarint(kindTxn.append(dst), uint64(len(c.If)))
+	dst = kindTxn.append(dst)
+	dst = binary.AppendUvarint(dst, uint64(len(c.If)))
 	for _, want := range c.If {
-		dst = binary.AppendUvarint(record.AppendString(record.AppendString(dst, want.NS), want.ID), want.Revision)
+		dst = record.AppendString(dst, want.NS)
+		dst = record.AppendString(dst, want.ID)
+		dst = binary.AppendUvarint(dst, want.Revision)
 	}
+
 	dst = binary.AppendUvarint(dst, uint64(len(c.Then)))
 	for _, step := range c.Then {
 		dst = step.encode(dst)
@@ -57,11 +79,21 @@ func (c *Txn) encode(dst []byte) []byte {
 }
 
 func (*Txn) decode(r *reader, _ commandKind) Command {
+	const (
+		smallestCondition = 3
+		smallestStep      = 4
+	)
+
 	c := &Txn{}
-	for n := r.Count(3); n > 0 && !r.Failed(); n-- {
-		c.If = append(c.If, Condition{NS: r.Text(), ID: r.Text(), Revision: r.Uvarint()})
+	for n := r.Count(smallestCondition); n > 0 && !r.Failed(); n-- {
+		c.If = append(c.If, Condition{
+			NS:       r.Text(),
+			ID:       r.Text(),
+			Revision: r.Uvarint(),
+		})
 	}
-	for n := r.Count(4); n > 0 && !r.Failed(); n-- {
+
+	for n := r.Count(smallestStep); n > 0 && !r.Failed(); n-- {
 		if !slices.Contains(txnKinds, commandKind(r.Peek())) {
 			return nil
 		}
@@ -80,6 +112,8 @@ func (c *Txn) apply(s *State) Result {
 			return s.unchangedResult(core.Superseded)
 		}
 	}
+
+	// Check the quota before the first step, so that all steps apply or none.
 	for _, step := range c.Then {
 		if g, ok := step.(*Grant); ok && s.overLeaseQuota(g.NS) {
 			if _, alive := s.leases.FindID(g.NS, g.ID); !alive {
@@ -87,10 +121,11 @@ func (c *Txn) apply(s *State) Result {
 			}
 		}
 	}
+
 	s.entry.inTxn = true
 	for _, step := range c.Then {
 		if g, ok := step.(*Grant); ok {
-			s.grantLease(g, false)
+			s.grantLease(g, ignoreQuota)
 		} else {
 			s.applyCommand(step)
 		}
@@ -98,18 +133,3 @@ func (c *Txn) apply(s *State) Result {
 	s.entry.inTxn = false
 	return s.unchangedResult(core.OK)
 }
-
-// Condition is true if the live lease of an id has that Lease.Revision, or with 0 if the id
-// has no live lease.
-type Condition struct {
-	NS, ID   string
-	Revision uint64
-}
-
-// Grants tells whether the transaction has a Grant.
-func (c *Txn) Grants() bool {
-	return slices.ContainsFunc(c.Then, func(step Command) bool { _, ok := step.(*Grant); return ok })
-}
-
-// txnKinds are the kinds of the commands in a Txn.
-var txnKinds = []commandKind{kindGrant, kindGrantDraining, kindPatch, kindLeave, kindLeaveFailed}

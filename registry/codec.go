@@ -27,14 +27,19 @@ func (e *Entry) Append(dst []byte) []byte {
 }
 
 // DecodeEntry decodes an entry. Beats alias data; strings do not. The error is
-// [ErrMalformed].
+// [record.ErrMalformed].
 func DecodeEntry(data []byte) (Entry, error) { return decodeEntry(newReader(data)) }
 
 func decodeEntry(r reader) (Entry, error) {
 	if r.Byte() != entryVersion {
 		return Entry{}, fmt.Errorf("decode entry: version: %w", record.ErrMalformed)
 	}
-	e := Entry{Wall: r.Varint(), Advance: r.Uvarint32(), Proposer: r.Text()}
+
+	e := Entry{
+		Wall:     r.Varint(),
+		Advance:  r.Uvarint32(),
+		Proposer: r.Text(),
+	}
 	e.Commands = r.commands()
 	if err := r.err(); err != nil {
 		return Entry{}, fmt.Errorf("decode entry: %w", err)
@@ -52,16 +57,18 @@ func DecodeReplayed(data []byte) (Entry, error) {
 // AppendCommands appends commands as an Entry holds them, for the forwarding
 // stream.
 func AppendCommands(dst []byte, commands []Command) []byte {
-	return appendCommands(append(dst, entryVersion), commands)
+	dst = append(dst, entryVersion)
+	return appendCommands(dst, commands)
 }
 
 // DecodeCommands decodes what AppendCommands made. Beats alias data. The error
-// is [ErrMalformed].
+// is [record.ErrMalformed].
 func DecodeCommands(data []byte) ([]Command, error) {
 	r := newReader(data)
 	if r.Byte() != entryVersion {
 		return nil, fmt.Errorf("decode commands: version: %w", record.ErrMalformed)
 	}
+
 	commands := r.commands()
 	if err := r.err(); err != nil {
 		return nil, fmt.Errorf("decode commands: %w", err)
@@ -70,10 +77,10 @@ func DecodeCommands(data []byte) ([]Command, error) {
 }
 
 // reader decodes commands, results and the records of leases. What it allocates is bounded by the
-// length of its data, and by maxRenewed.
+// length of its data, and by maxBeatResults.
 type reader struct {
 	record.Reader
-	renewed int // beats of the results so far
+	beatResultCount int // the number of beat results decoded so far
 	// replayed skips the commands that have no effect in a replay (see isReplayed).
 	replayed bool
 	newer    uint32 // a rules level that this program does not know, or 0
@@ -81,7 +88,7 @@ type reader struct {
 
 func newReader(data []byte) reader { return reader{Reader: record.NewReader(data)} }
 
-// err returns ErrMalformed after a fault or when bytes are left over, and
+// err returns record.ErrMalformed after a fault or when bytes are left over, and
 // ErrNewerRules when the data need a newer program.
 func (r *reader) err() error {
 	if r.newer > 0 {
@@ -90,33 +97,21 @@ func (r *reader) err() error {
 	return r.Err()
 }
 
-func (r *reader) messageID() (id mail.MessageID) {
-	copy(id[:], r.Next(len(id)))
-	return id
-}
-
-func appendMessageIDs(dst []byte, ids []mail.MessageID) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(ids)))
-	for i := range ids {
-		dst = append(dst, ids[i][:]...)
-	}
-	return dst
-}
-
-func (r *reader) messageIDs() []mail.MessageID {
-	return record.ReadList(&r.Reader, len(mail.MessageID{}), r.messageID)
-}
-
-// commandHead is the length of a command's length and kind.
-const commandHead = 5
+const (
+	// lengthSize is the size of the length that precedes each command.
+	lengthSize = 4
+	// commandHead is the size of a command's length and kind.
+	commandHead = lengthSize + 1
+)
 
 func appendCommands(dst []byte, commands []Command) []byte {
 	dst = slices.Grow(dst, expectedBytes(commands))
 	dst = binary.AppendUvarint(dst, uint64(len(commands)))
 	for _, c := range commands {
 		start := len(dst)
-		dst = c.encode(append(dst, 0, 0, 0, 0))
-		binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-4))
+		dst = append(dst, 0, 0, 0, 0) // the length is filled in below
+		dst = c.encode(dst)
+		binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-lengthSize))
 	}
 	return dst
 }
@@ -142,6 +137,7 @@ func (r *reader) commands() []Command {
 	if n == 0 {
 		return nil
 	}
+
 	commands := make([]Command, 0, n)
 	for ; n > 0 && !r.Failed(); n-- {
 		commands = append(commands, r.framedCommand())
@@ -155,15 +151,17 @@ func (r *reader) framedCommand() Command {
 		r.Fail()
 		return nil
 	}
-	size := uint64(binary.BigEndian.Uint32(r.Next(4)))
+	size := uint64(binary.BigEndian.Uint32(r.Next(lengthSize)))
 	if size > uint64(r.Len()) {
 		r.Fail()
 		return nil
 	}
+
 	body := newReader(r.Next(int(size)))
 	if r.replayed && !body.isReplayed() {
 		return nil
 	}
+
 	c := body.command()
 	r.newer = max(r.newer, body.newer)
 	if c == nil || body.err() != nil {
@@ -172,7 +170,7 @@ func (r *reader) framedCommand() Command {
 	return c
 }
 
-// isReplayed says whether a command has an effect in a replay: it renews leases, or
+// isReplayed reports whether the next command has an effect in a replay: it renews leases, or
 // changes how renewals are applied.
 func (r *reader) isReplayed() bool {
 	if r.Len() == 0 {
@@ -180,4 +178,21 @@ func (r *reader) isReplayed() bool {
 	}
 	kind := commandKind(r.Peek())
 	return kind == kindRenew || kind == kindRenewNamed || kind == kindSetRules
+}
+
+func (r *reader) messageID() (id mail.MessageID) {
+	copy(id[:], r.Next(len(id)))
+	return id
+}
+
+func appendMessageIDs(dst []byte, ids []mail.MessageID) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(ids)))
+	for i := range ids {
+		dst = append(dst, ids[i][:]...)
+	}
+	return dst
+}
+
+func (r *reader) messageIDs() []mail.MessageID {
+	return record.ReadList(&r.Reader, len(mail.MessageID{}), r.messageID)
 }

@@ -191,6 +191,7 @@ func GrowsState(c Command) bool { return c != nil && c.effect() == growsState }
 // ChangesRecords reports whether a command may change the persisted records. Renewals do not.
 func ChangesRecords(c Command) bool { return c == nil || c.effect() != keepsRecords }
 
+// applyCommand applies one command, if the cluster has reached its rules level.
 func (s *State) applyCommand(c Command) Result {
 	switch {
 	case c == nil: // DecodeReplayed has skipped it
@@ -208,4 +209,5 @@ const (
 	fixedSize = 4 * commandOverhead
 )
 
+// namedSize bounds the size of a command whose only texts are a namespace and an id.
 func namedSize(ns, id string) int { return commandOverhead + len(ns) + len(id) }

@@ -11,9 +11,11 @@ import (
 // that follows it. Clients cannot name it, because of the colon.
 const hiddenPrefix = "consul:"
 
-// AnchoredService is the service of such a parent and its children. They do not count towards the
-// quota of leases, or the records of dead machines would lock out living ones.
+// AnchoredService is the service of a hidden parent (see parentNamespace) and its children. They do
+// not count towards the quota of leases, or the records of dead machines would lock out living ones.
 const AnchoredService = "anchored"
+
+func isHidden(ns string) bool { return strings.HasPrefix(ns, hiddenPrefix) }
 
 // parentNamespace returns the namespace in which a lease of ns has its parent. A record belongs
 // to the lease of an agent, which clients see, or else to a hidden one that outlives it.
@@ -25,5 +27,3 @@ func (s *State) parentNamespace(ns string, p *lease.Parent) string {
 	}
 	return strings.TrimPrefix(ns, hiddenPrefix)
 }
-
-func isHidden(ns string) bool { return strings.HasPrefix(ns, hiddenPrefix) }

@@ -9,22 +9,21 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// replay is what a load needs in addition to the state: records that can be used only when
-// all are there, and how far renewals were replayed.
+// replay tracks a load, and the replay of renewals that follows it.
 type replay struct {
-	meta  bool   // the record of the state was loaded
+	meta  bool   // the meta record was loaded
 	from  uint64 // index of the packed renewals
 	at    uint64 // index up to which renewals are applied
-	wall  int64  // of the entry at
-	rules uint32 // level at the entry at
+	wall  int64  // wall time at that index
+	rules uint32 // rules level at that index
 }
 
-// Load adds one record of a durable image to an empty state. The records may come in any
+// Load adds one record of the state DB to an empty state. The records may come in any
 // order. After the last one call LoadRenewals with the packed renewals, if there are any,
 // and then Loaded. The log must then be replayed from the entry after ReplayFrom. Entries
 // up to Index change nothing but renewals, and at Index the state has the same content and
-// digest as it had when the image was made. Errors are [ErrMalformed] or
-// [ErrInconsistent].
+// digest as it had when the state DB was written. Errors are [record.ErrMalformed] or
+// [record.ErrInconsistent].
 func (s *State) Load(kind record.Kind, key, value []byte) error {
 	r := newReader(value)
 	if r.Byte() != record.Version {
@@ -58,6 +57,7 @@ func (s *State) loadRecord(kind record.Kind, key []byte, r *reader) error {
 	return record.ErrMalformed
 }
 
+// loadNamed loads a record of record.KindMeta: the meta record, or a named record of a topic.
 func (s *State) loadNamed(rawKey []byte, r *reader) error {
 	key := string(rawKey)
 	if key == metaKey {
@@ -65,6 +65,7 @@ func (s *State) loadNamed(rawKey []byte, r *reader) error {
 		s.loadMeta(r)
 		return r.err()
 	}
+
 	if known, err := s.locks.Load(key, r.Reader); known {
 		return err
 	}
@@ -77,14 +78,30 @@ func (s *State) loadNamed(rawKey []byte, r *reader) error {
 	return s.loadTopicRecord(record.KindMeta, rawKey, r)
 }
 
+func (s *State) loadLease(epoch uint64, r *reader) error {
+	stored := lease.ReadRecord(&r.Reader)
+	var limit uint32 // only a contender has one
+	if r.Len() > 0 {
+		limit = lock.ReadLimit(&r.Reader)
+	}
+	if err := r.err(); err != nil {
+		return err
+	}
+
+	if limit > 0 {
+		s.locks.LoadContender(epoch, limit)
+	}
+	return s.leases.Load(epoch, &stored)
+}
+
 // Loaded ends a load: it builds the indexes and checks that the records belong
-// together. The error is [ErrInconsistent].
+// together. The error is [record.ErrInconsistent].
 func (s *State) Loaded() error {
 	for _, step := range [...]func() error{
-		s.settleMeta,
-		s.settleLeases,
+		s.checkLoadedMeta,
+		s.indexLoadedLeases,
 		s.history.Loaded,
-		s.settleTopics,
+		s.finishLoadedTopics,
 		func() error { return s.locks.Loaded(s.markContender) },
 		s.presence.Loaded,
 		s.recallDevices,
@@ -96,18 +113,19 @@ func (s *State) Loaded() error {
 	return nil
 }
 
-func (s *State) settleMeta() error {
+func (s *State) checkLoadedMeta() error {
 	records := s.leases.LoadedRecords() + s.history.LoadedRecords()
 	if !s.replay.meta && records > 0 {
 		return fmt.Errorf("the meta record is missing: %w", record.ErrInconsistent)
 	}
 	if s.replay.from > s.core.Index {
-		return fmt.Errorf("the renewals (index %d) are newer than the records (index %d): %w", s.replay.from, s.core.Index, record.ErrInconsistent)
+		return fmt.Errorf("the renewals (index %d) are newer than the records (index %d): %w",
+			s.replay.from, s.core.Index, record.ErrInconsistent)
 	}
 	return nil
 }
 
-func (s *State) settleLeases() error {
+func (s *State) indexLoadedLeases() error {
 	if err := s.leases.Loaded(); err != nil {
 		return err
 	}
@@ -115,38 +133,36 @@ func (s *State) settleLeases() error {
 	return nil
 }
 
-func (s *State) loadLease(epoch uint64, r *reader) error {
-	v := lease.ReadRecord(&r.Reader)
-	var limit uint32
-	if r.Len() > 0 {
-		limit = lock.ReadLimit(&r.Reader)
+// recallDevices recognizes the offline devices whose last-seen times were stored below DeviceRules,
+// as far as their end records are kept.
+func (s *State) recallDevices() error {
+	for end := range s.history.Ends() {
+		owner := s.presence.Find(end.NS, end.ID)
+		if owner.WasSeen() && end.Details != "" && end.Details.Relations().Owner == end.ID {
+			s.presence.RecallDevice(owner, end.Revision)
+		}
 	}
-	if err := r.err(); err != nil {
-		return err
-	}
-	if limit > 0 {
-		s.locks.LoadContender(epoch, limit)
-	}
-	return s.leases.Load(epoch, &v)
+	return nil
 }
 
 // renewalSize is about the size of one packed renewal.
 const renewalSize = 20
 
-// renewalsRules is the first byte of packed renewals that have the rules level at their
-// index. All above level 0 have it.
+// renewalsRules is the first byte of packed renewals that include the rules level at their
+// index. They do so above level 0.
 const renewalsRules = 2
 
 // Renewals packs the fields that renewals change, as of the current index: epoch, seq,
 // number of renewals and time of the last one, for every lease that ever had a heartbeat. Save
 // them in one transaction with a Flush, or after a Flush of the same index, since packed
-// renewals must not be newer than the image.
+// renewals must not be newer than the state DB.
 func (s *State) Renewals() []byte {
 	dst := make([]byte, 0, 32+s.leases.Len()*renewalSize)
 	if s.core.Rules == 0 {
 		dst = append(dst, record.Version)
 	} else {
-		dst = binary.AppendUvarint(append(dst, renewalsRules), uint64(s.core.Rules))
+		dst = append(dst, renewalsRules)
+		dst = binary.AppendUvarint(dst, uint64(s.core.Rules))
 	}
 	dst = binary.AppendUvarint(dst, s.core.Index)
 	dst = binary.AppendVarint(dst, s.core.Wall)
@@ -154,11 +170,13 @@ func (s *State) Renewals() []byte {
 }
 
 // LoadRenewals loads packed renewals. Call it after the last Load. Epochs that ended between
-// the renewals and the image are ignored. Errors are [ErrMalformed] or [ErrInconsistent].
+// the renewals and the state DB are ignored. Errors are
+// [record.ErrMalformed] or [record.ErrInconsistent].
 func (s *State) LoadRenewals(packed []byte) error {
 	if err := s.leases.EnterLoaded(); err != nil {
 		return fmt.Errorf("load renewals: %w", err)
 	}
+
 	r := newReader(packed)
 	switch r.Byte() {
 	case record.Version:
@@ -167,12 +185,17 @@ func (s *State) LoadRenewals(packed []byte) error {
 	default:
 		return fmt.Errorf("load renewals: version: %w", record.ErrMalformed)
 	}
-	from, wall := r.Uvarint(), r.Varint()
+
+	from := r.Uvarint()
+	wall := r.Varint()
 	s.leases.LoadRenewals(&r.Reader, wall)
 	if err := r.err(); err != nil {
 		return fmt.Errorf("load renewals: %w", err)
 	}
-	s.replay.from, s.replay.at, s.replay.wall = from, from, wall
+
+	s.replay.from = from
+	s.replay.at = from
+	s.replay.wall = wall
 	return nil
 }
 
@@ -180,16 +203,19 @@ func (s *State) LoadRenewals(packed []byte) error {
 // the packed renewals, 0 if there were none.
 func (s *State) ReplayFrom() uint64 { return s.replay.from }
 
-// replayEntry applies an entry at or below the index of the state. The image already has
+// replayEntry applies an entry at or below the index of the state. The state DB already has
 // all its changes, except for the renewals of leases that are still live.
 func (s *State) replayEntry(at Position, e *Entry) Outcome {
 	out := Outcome{Index: at.Index, Revision: s.core.Revision, Results: s.entry.makeResults(len(e.Commands))}
 	if at.Index <= s.replay.at {
 		return out
 	}
+
 	s.replay.at = at.Index
 	s.replay.wall = nextWall(s.replay.rules, s.replay.wall, e.Wall)
-	s.entry.wall, s.entry.again = s.replay.wall, true
+	s.entry.wall = s.replay.wall
+	s.entry.replayed = true
+
 	for i, c := range e.Commands {
 		s.entry.moment = lease.NewMoment(at.Index, i)
 		switch c := c.(type) {
@@ -203,15 +229,4 @@ func (s *State) replayEntry(at Position, e *Entry) Outcome {
 		}
 	}
 	return out
-}
-
-// recallDevices recognizes the offline devices whose sightings were stored below DeviceRules, as far as their
-// end records are kept.
-func (s *State) recallDevices() error {
-	for c := range s.history.Ends() {
-		if o := s.presence.Find(c.NS, c.ID); o.WasSeen() && c.Details != "" && c.Details.Relations().Owner == c.ID {
-			s.presence.RecallDevice(o, c.Revision)
-		}
-	}
-	return nil
 }

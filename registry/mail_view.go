@@ -17,8 +17,8 @@ func (v mailView) ID(slot uint32) string               { return v.state.leases.A
 func (v mailView) Link(slot uint32) *lease.MailboxLink { return &v.state.leases.At(slot).Box }
 
 func (v mailView) DeviceOwner(slot uint32) string {
-	if ties := v.state.leases.At(slot).Relations(); ties.IsDevice() {
-		return ties.Owner
+	if relations := v.state.leases.At(slot).Relations(); relations.IsDevice() {
+		return relations.Owner
 	}
 	return ""
 }
@@ -49,8 +49,8 @@ func (v mailView) AppendDevices(slots []uint32, ns, owner string) []uint32 {
 	return slots
 }
 
-// Members returns the leases that receive for a service, each once: the device of a membership, or
-// else the lease itself. The limits apply to the audience of the sender.
+// Members returns the leases that receive a message to a service, each once: the device of a membership,
+// or else the lease itself. The limits apply to the audience of the sender.
 func (v mailView) Members(ns, service, sender string) (slots []uint32, scanned int, ok bool) {
 	s := v.state
 	group, ok := s.leases.FindGroup(ns, service)
@@ -58,8 +58,9 @@ func (v mailView) Members(ns, service, sender string) (slots []uint32, scanned i
 		return nil, 0, true
 	}
 
-	to, count := s.audienceOf(ns, service, sender), s.presence.Count(ns, service)
-	scanned = count.Leases // not the visits: collisions of hashes differ between replicas
+	to := s.audienceOf(ns, service, sender)
+	count := s.presence.Count(ns, service)
+	scanned = count.Leases // not the number of visits, since hash collisions differ between replicas
 	switch to {
 	case onlyRoom:
 		count = s.presence.RoomCount(ns, service)
@@ -70,8 +71,11 @@ func (v mailView) Members(ns, service, sender string) (slots []uint32, scanned i
 		return nil, 0, false
 	}
 
-	people, seen, owners := count.Owners, make(map[uint32]bool, count.Leases), make(map[string]bool)
-	s.leases.Visit(s.leases.SetOf(lease.ByService, ns, service, ""), "", false, func(slot uint32, _ string) bool {
+	recipients := count.Owners
+	seen := make(map[uint32]bool, count.Leases)
+	owners := make(map[string]bool)
+	members := s.leases.SetOf(lease.ByService, ns, service, "")
+	s.leases.Visit(members, "", false, func(slot uint32, _ string) bool {
 		l := s.leases.At(slot)
 		if l.Group != group { // another attribute with the same hash
 			return true
@@ -80,26 +84,35 @@ func (v mailView) Members(ns, service, sender string) (slots []uint32, scanned i
 			return true
 		}
 
-		ties, alive := l.Relations(), true
-		if ties.Owner != "" && !ties.IsDevice() {
-			slot, alive = s.leases.FindEpoch(ties.Parent.Epoch)
+		// A membership receives through its device.
+		relations := l.Relations()
+		if relations.Owner != "" && !relations.IsDevice() {
+			device, alive := s.leases.FindEpoch(relations.Parent.Epoch)
+			if !alive {
+				return true
+			}
+			slot = device
 		}
-		if !alive || seen[slot] || to == withoutTickets && s.leases.At(slot).ByTicket() {
+		if seen[slot] {
+			return true
+		}
+		if to == withoutTickets && s.leases.At(slot).ByTicket() {
 			return true
 		}
 
 		seen[slot] = true
 		slots = append(slots, slot)
 		switch {
-		case ties.Owner == "":
-			people++
-		case to == withoutTickets && !owners[ties.Owner]:
-			owners[ties.Owner] = true
-			people++
+		case relations.Owner == "":
+			recipients++
+		case to == withoutTickets && !owners[relations.Owner]:
+			owners[relations.Owner] = true
+			recipients++
 		}
-		return people <= mail.MaxRecipients
+		return recipients <= mail.MaxRecipients
 	})
-	if people > mail.MaxRecipients {
+
+	if recipients > mail.MaxRecipients {
 		return nil, scanned, false
 	}
 	return slots, scanned, true
@@ -116,10 +129,10 @@ func (v mailView) SeemsPerson(ns, owner, sender string) bool {
 	return v.state.presence.SeemsPerson(ns, owner, strings.HasPrefix(sender, mail.SenderOwner))
 }
 
+// audience says which leases of a service get a message to it.
+//
 // A room and a service may have the same name, but have no lease in common. The personal leases
 // of a name are the room, and tickets reach no others.
-
-// audience says which leases of a service get a message to it.
 type audience uint8
 
 const (

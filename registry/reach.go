@@ -6,15 +6,16 @@ import (
 	"github.com/rollcall/rollcall/registry/history"
 )
 
-// HistoryReach has the Reach of each kind of history that a replica trims itself.
+// HistoryReach has the history.Reach of each kind of history that a replica trims itself.
 type HistoryReach struct {
 	Events, Ends, LastSeen, Tombstones history.Reach
 }
 
-// Reach returns how far back the history goes, in constant time. The arguments are those of FitTombstones,
-// but configured is without the limits of a budget.
+// Reach returns how far back the history goes, in constant time. It takes the same arguments as
+// FitTombstones, except that configured lacks the limits that a budget sets.
 func (r *Replica) Reach(mono time.Duration, configured Retention, capacity uint64) HistoryReach {
-	now, most := r.ClusterNow(mono), configured.WithDefaults()
+	now := r.ClusterNow(mono)
+
 	var reach HistoryReach
 	reach.Events, reach.Ends = r.history.Reach(now, configured.History)
 
@@ -23,9 +24,10 @@ func (r *Replica) Reach(mono time.Duration, configured Retention, capacity uint6
 		reach.LastSeen.ByBudget = history.Fills(uint64(count), uint64(r.retention.LastSeen))
 	}
 
-	if endedAt, some := r.mail.OldestTombstone(); some {
+	if endedAt, ok := r.mail.OldestTombstone(); ok {
 		reach.Tombstones.AgeMS = now - endedAt
-		reach.Tombstones.ByBudget = capacity < most.Mail.TotalBytes && history.Fills(r.mail.TombstoneBytes(), r.mail.TombstoneShare(capacity))
+		limitedByDisk := capacity < configured.WithDefaults().Mail.TotalBytes
+		reach.Tombstones.ByBudget = limitedByDisk && history.Fills(r.mail.TombstoneBytes(), r.mail.TombstoneShare(capacity))
 	}
 	return reach
 }

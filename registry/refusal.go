@@ -10,9 +10,10 @@ func (s *State) WhyNotLive(ns, id string, epoch uint64) Result {
 		r.CurrentEpoch = s.leases.At(slot).Epoch
 		return r
 	}
-	if c := s.history.EndOfEpoch(ns, id, epoch); c != nil {
+
+	if end := s.history.EndOfEpoch(ns, id, epoch); end != nil {
 		r := s.unchangedResult(core.Ended)
-		r.EndRecord = &c.EndRecord
+		r.EndRecord = &end.EndRecord
 		return r
 	}
 	return s.unchangedResult(core.NotFound)
@@ -24,7 +25,7 @@ func (s *State) refuseHolder(ns, id string, epoch uint64) Result {
 	return s.WhyNotLive(ns, id, epoch)
 }
 
-// NoteRefusal tells the timer of a refused request. It ignores the epoch of another id, for which the sender may
+// noteRefusal tells the timer of a refused request. It ignores the epoch of another id, for which the sender may
 // have no permission.
 func (s *State) noteRefusal(ns, id string, epoch uint64) {
 	if s.history.EndOfEpoch(ns, id, epoch) != nil {
@@ -42,20 +43,23 @@ func (s *State) checkEpoch(ns, id string, epoch uint64) (Result, bool) {
 	if alive && s.leases.At(slot).Epoch == epoch {
 		return Result{}, false
 	}
+
 	s.noteRefusal(ns, id, epoch)
 	if alive {
 		r := s.unchangedResult(core.Superseded)
 		r.CurrentEpoch = s.leases.At(slot).Epoch
 		return r, true
 	}
-	c := s.history.EndOfEpoch(ns, id, epoch)
-	if c == nil {
-		c = s.history.NewestEnd(ns, id)
+
+	end := s.history.EndOfEpoch(ns, id, epoch)
+	if end == nil {
+		end = s.history.NewestEnd(ns, id)
 	}
-	if c == nil {
+	if end == nil {
 		return s.unchangedResult(core.NotFound), true
 	}
+
 	r := s.unchangedResult(core.Ended)
-	r.EndRecord = &c.EndRecord
+	r.EndRecord = &end.EndRecord
 	return r, true
 }

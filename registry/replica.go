@@ -10,8 +10,8 @@ import (
 	"github.com/rollcall/rollcall/registry/query"
 )
 
-// Replica is one node's copy of the state, together with the node's own judge. It has no
-// lock, so its owner has to guard it. Every `mono` is a reading of the monotonic clock: the
+// Replica is one node's copy of the state, together with the node's own deadlines. It has no
+// lock, so its owner has to synchronize calls. Every `mono` is a reading of the monotonic clock: the
 // time since the process started.
 type Replica struct {
 	*State
@@ -42,7 +42,7 @@ func NewReplica(node string) *Replica {
 	}
 }
 
-// Expiry returns this node's tracker of deadlines. It is no part of the replicated state.
+// Expiry returns this node's tracker of deadlines. It is not part of the replicated state.
 func (r *Replica) Expiry() *expiry.Tracker { return r.expiry }
 
 // Query returns the reader of the lists and searches that span several topics.
@@ -63,7 +63,7 @@ func (r *Replica) Apply(at Position, e *Entry, mono time.Duration) Outcome {
 }
 
 // ApplyUnheard is Apply for an entry whose results nobody waits for, which is the usual case
-// on a follower. It saves the work of making Beats, which the results lack.
+// on a follower. It saves work by leaving Result.Beats empty.
 func (r *Replica) ApplyUnheard(at Position, e *Entry, mono time.Duration) Outcome {
 	r.entry.unheard = true
 	defer func() { r.entry.unheard = false }()
@@ -86,16 +86,28 @@ func (r *Replica) RoutineTTL(epoch, seq uint64, mono time.Duration) time.Duratio
 	if !ok {
 		return 0
 	}
+
 	l := r.leases.At(slot)
 	if seq <= l.Seq || l.IsContender() || r.expiry.Remaining(slot, mono) <= int64(l.TTL/2) {
 		return 0
 	}
 
 	// A deadline counts from when this replica loaded the lease or applied its renewal, which may be much later.
-	if silence := r.WallNow(mono) - max(l.Renewed, l.Granted); silence < 0 || silence >= int64(l.TTL/2) {
+	silence := r.WallNow(mono) - max(l.Renewed, l.Granted)
+	if silence < 0 || silence >= int64(l.TTL/2) {
 		return 0
 	}
 	return time.Duration(l.TTL) * time.Millisecond
+}
+
+// NeedsEntry reports whether the leader should commit an entry even without commands: a message,
+// tombstone, dead letter or blocked slot is overdue, the history exceeds its limits, or the state is Cascading.
+func (r *Replica) NeedsEntry(mono time.Duration) bool {
+	now := r.ClusterNow(mono)
+	if r.locks.Overdue(now) || r.Cascading() || r.hasExcessHistory() {
+		return true
+	}
+	return slices.ContainsFunc(r.topics, func(t core.Topic) bool { return t.Overdue(now) })
 }
 
 // Version identifies the content of a replica at a moment. Every entry that the replica
@@ -109,18 +121,7 @@ type Version struct {
 // Version returns the current version. It does not change as time passes.
 func (r *Replica) Version() Version { return r.version }
 
-// Reaches tells whether a version is of the same replica as another, and not
-// older.
+// Reaches reports whether v belongs to the same replica as other, and is not older.
 func (v Version) Reaches(other Version) bool {
 	return v.replica != nil && v.replica == other.replica && v.applied >= other.applied
-}
-
-// NeedsEntry tells whether the time of a message, tombstone, dead letter or blocked slot is
-// over, the history exceeds its limits, or the state is Cascading, so that an entry should be committed.
-func (r *Replica) NeedsEntry(mono time.Duration) bool {
-	now := r.ClusterNow(mono)
-	if r.locks.Overdue(now) || r.Cascading() || r.hasExcessHistory() {
-		return true
-	}
-	return slices.ContainsFunc(r.topics, func(t core.Topic) bool { return t.Overdue(now) })
 }

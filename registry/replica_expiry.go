@@ -31,6 +31,38 @@ func (r *Replica) Decide(mono time.Duration, limit int, overdue []expiry.Overdue
 	return expire, holds
 }
 
+// SplitByStall splits the Expire from Decide into one Expire for each value of StallMS, so that
+// every end record reports the stalls of its own lease. Call it before the replica changes.
+// expire may be nil.
+func (r *Replica) SplitByStall(expire *Expire) (parts []*Expire) {
+	if expire == nil {
+		return nil
+	}
+	if expire.StallMS == 0 {
+		return []*Expire{expire}
+	}
+
+	byStall := make(map[uint32]*Expire)
+	var last *Expire
+	for _, x := range expire.Expirations {
+		slot, _ := r.leases.FindEpoch(x.Epoch)
+		stall := r.expiry.StallOf(slot)
+
+		part := byStall[stall]
+		if part == nil {
+			part = &Expire{Term: expire.Term, StallMS: stall}
+			byStall[stall] = part
+			parts = append(parts, part)
+		}
+		part.Expirations = append(part.Expirations, x)
+		last = part
+	}
+
+	// The last lease stays last: it tells the protector that the whole decision was applied.
+	parts = slices.DeleteFunc(parts, func(p *Expire) bool { return p == last })
+	return append(parts, last)
+}
+
 // informTracker tells the tracker what a new entry has done.
 func (r *Replica) informTracker(e *Entry, out *Outcome) {
 	for i, c := range e.Commands {
@@ -49,6 +81,7 @@ func (r *Replica) informTracker(e *Entry, out *Outcome) {
 	}
 }
 
+// noteRetries tells the tracker of the heartbeats that their holders have sent again.
 func (r *Replica) noteRetries(e *Entry, out *Outcome) {
 	for i, result := range out.Results {
 		for j, beat := range result.Beats {
@@ -59,6 +92,18 @@ func (r *Replica) noteRetries(e *Entry, out *Outcome) {
 	}
 }
 
+// renewedEpoch returns the epoch of a command's heartbeat i, or 0 for other commands.
+func renewedEpoch(c Command, i int) (epoch uint64) {
+	switch c := c.(type) {
+	case *Renew:
+		epoch, _ = c.Beats.At(i)
+	case *RenewNamed:
+		epoch = c.Epoch
+	}
+	return epoch
+}
+
+// noteExpirations tells the protector which leases have expired, and which decisions were applied.
 func (r *Replica) noteExpirations(e *Entry, out *Outcome) {
 	for i := range out.Events {
 		ev := &out.Events[i]
@@ -75,40 +120,4 @@ func (r *Replica) noteExpirations(e *Entry, out *Outcome) {
 	for _, c := range e.Commands {
 		r.expiry.NoteApplied(ExpirationsOf(c))
 	}
-}
-
-// SplitByStall splits the result of Due into one Expire for each value of StallMS, so that
-// every end record reports the stalls of its own lease. Call it before the replica changes.
-// x may be nil.
-func (r *Replica) SplitByStall(x *Expire) (parts []*Expire) {
-	if x == nil {
-		return nil
-	}
-	if x.StallMS == 0 {
-		return []*Expire{x}
-	}
-	byStall := make(map[uint32]*Expire)
-	var last *Expire
-	for _, b := range x.Expirations {
-		slot, _ := r.leases.FindEpoch(b.Epoch)
-		stall := r.expiry.StallOf(slot)
-		if last = byStall[stall]; last == nil {
-			last = &Expire{Term: x.Term, StallMS: stall}
-			byStall[stall], parts = last, append(parts, last)
-		}
-		last.Expirations = append(last.Expirations, b)
-	}
-	// The last lease stays last: it tells the guard that the whole decision was applied.
-	return append(slices.DeleteFunc(parts, func(p *Expire) bool { return p == last }), last)
-}
-
-// renewedEpoch returns the epoch of a command's heartbeat i, or 0 for other commands.
-func renewedEpoch(c Command, i int) (epoch uint64) {
-	switch c := c.(type) {
-	case *Renew:
-		epoch, _ = c.Beats.At(i)
-	case *RenewNamed:
-		epoch = c.Epoch
-	}
-	return epoch
 }

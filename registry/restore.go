@@ -23,18 +23,18 @@ type Restoration struct {
 }
 
 // Restart makes a loaded replica the state of a cluster. The replica must not have applied
-// anything since the load. The cluster may be another one than that of the backup, or the
+// anything since the load. The cluster may differ from the one that made the backup, or be the
 // same one at a later revision.
 //
 //   - Every lease stays live under its epoch, except the contenders of locks. The slots that are
 //     occupied in either state are blocked.
 //   - Pinged leases get a full TTL, like the others, unless the backup is no older than recentBackupMS.
-//   - The revision jumps to that of c, or by one if c has a lower one, so that no revision
-//     is given twice. The offsets of all mailboxes jump with it, since they are never
+//   - The revision jumps to c.Revision, or by one if that is lower, so that no revision
+//     is issued twice. The offsets of all mailboxes jump with it, since they are never
 //     greater than the revision.
 //   - All events are forgotten, so that older watches are told `compacted`.
-//   - No lease is buried or held before the next Serve. Earlier decisions to do so were made
-//     about the state before.
+//   - No lease expires or is held before the next Serve, since earlier decisions were about
+//     the replaced state.
 //   - The cluster keeps its tokens, ticket keys, bans and quotas, and nothing that it has revoked comes back.
 func (r *Replica) Restart(c Restoration) {
 	r.restart(c)
@@ -43,7 +43,10 @@ func (r *Replica) Restart(c Restoration) {
 
 func (s *State) restart(c Restoration) {
 	isRecent := c.Wall-s.core.Wall <= recentBackupMS
-	s.core.Index, s.core.Term = c.At.Index, c.At.Term
+
+	// Take the position and the identity of the cluster.
+	s.core.Index = c.At.Index
+	s.core.Term = c.At.Term
 	s.core.Revision = max(s.core.Revision+1, c.Revision)
 	s.core.Wall = max(s.core.Wall, c.Wall)
 	s.clusterID = c.ClusterID
@@ -51,8 +54,16 @@ func (s *State) restart(c Restoration) {
 	if s.core.Rules >= core.OriginRules {
 		s.origin = s.core.Revision
 	}
-	s.check, s.unserved = checkpoint{}, true
-	s.replay.from, s.replay.at, s.replay.wall, s.replay.rules = s.core.Index, s.core.Index, s.core.Wall, s.core.Rules
+	s.check = checkpoint{}
+	s.unserved = true
+
+	// No earlier entry has to be replayed.
+	s.replay.from = s.core.Index
+	s.replay.at = s.core.Index
+	s.replay.wall = s.core.Wall
+	s.replay.rules = s.core.Rules
+
+	// Remove the contenders, and block the slots whose holders may still be working.
 	s.locks.Dissolve(func(epoch uint64) {
 		slot, _ := s.leases.FindEpoch(epoch)
 		s.mail.AbandonCopies(s.leases.At(slot).Box)
@@ -61,6 +72,8 @@ func (s *State) restart(c Restoration) {
 	if s.core.Rules >= core.InheritedSlotRules {
 		s.locks.Inherit(c.Slots)
 	}
+
+	// Let the other topics follow.
 	s.history.ForgetAllEvents()
 	for _, t := range s.topics {
 		t.Restored()

@@ -14,7 +14,7 @@ const MaxJump = 1_000_000
 type Result struct {
 	Code core.Code
 	// Revision is the revision of the change (for a repeated Grant, of the first one),
-	// or that of the registry if nothing changed.
+	// or the current revision if nothing changed.
 	Revision uint64
 	// Lease is the lease after a Grant or a Patch (also a repeated one). With Taken it
 	// is the lease that has the id.
@@ -27,7 +27,7 @@ type Result struct {
 	// ReplacedEpoch is the epoch that a Grant took over (for a repeated Grant, that the
 	// first one took over), else 0.
 	ReplacedEpoch uint64
-	// EndRecord is the certificate of the lease that a Leave or an Evict ended, or of
+	// EndRecord is the end record of the lease that a Leave or an Evict ended, or of
 	// the epoch that had ended before (code Ended).
 	EndRecord    *lease.EndRecord
 	CurrentEpoch uint64 // with Superseded
@@ -40,9 +40,9 @@ type Result struct {
 	// Beats has a result for each beat of a Renew, and one for a RenewNamed.
 	Beats []BeatResult
 	// Affected is the number of leases that an Expire ended or a Hold held. For a Release
-	// it is the number of held leases in its scope, which may now be buried.
+	// it is the number of held leases in its scope, which may now expire.
 	Affected int
-	// Mail is the result of a Send, an Ack, a Nack, a Requeue, a DeleteMail or a ForgetOwner.
+	// Mail is the result of a Send, an Ack, a Nack, a Requeue, a Discard, a DeleteMail or a ForgetOwner.
 	Mail *mail.Effect
 	// Fanout is the result of a Deliver that was not refused.
 	Fanout *mail.Fanout

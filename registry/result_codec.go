@@ -20,12 +20,13 @@ func AppendResults(dst []byte, results []Result) []byte {
 	return dst
 }
 
-// DecodeResults decodes what AppendResults made. The error is [ErrMalformed].
+// DecodeResults decodes what AppendResults made. The error is [record.ErrMalformed].
 func DecodeResults(data []byte) ([]Result, error) {
 	r := newReader(data)
 	if r.Byte() != resultsVersion {
 		return nil, fmt.Errorf("decode results: version: %w", record.ErrMalformed)
 	}
+
 	n := r.Count(resultSizeMin)
 	var results []Result
 	if n > 0 {
@@ -40,7 +41,7 @@ func DecodeResults(data []byte) ([]Result, error) {
 	return results, nil
 }
 
-// Bits that say which optional parts a Result has.
+// The flags that say which optional parts a Result has.
 const (
 	resultLease = 1 << iota
 	resultCreated
@@ -51,16 +52,22 @@ const (
 	resultAll = 1<<iota - 1
 )
 
-// resultSizeMin is the smallest size of an encoded Result; see reader.count.
+// resultSizeMin is the smallest size of an encoded Result; see record.Reader.Count.
 const resultSizeMin = 10
 
 func appendResult(dst []byte, t *Result) []byte {
-	dst = append(dst, byte(t.Code), record.Bit(t.Lease != nil, resultLease)|
-		record.Bit(t.Created, resultCreated)|record.Bit(t.EndRecord != nil, resultEndRecord)|
-		record.Bit(t.Mail != nil, resultMail)|record.Bit(t.Fanout != nil, resultFanout)|
-		record.Bit(t.Previous != nil, resultPrevious))
-	dst = record.AppendUvarints(dst, t.Revision, t.ReplacedEpoch, t.CurrentEpoch, t.CurrentSeq, uint64(t.Affected), uint64(t.Pending))
+	flags := record.Bit(t.Lease != nil, resultLease) |
+		record.Bit(t.Created, resultCreated) |
+		record.Bit(t.EndRecord != nil, resultEndRecord) |
+		record.Bit(t.Mail != nil, resultMail) |
+		record.Bit(t.Fanout != nil, resultFanout) |
+		record.Bit(t.Previous != nil, resultPrevious)
+
+	dst = append(dst, byte(t.Code), flags)
+	dst = record.AppendUvarints(dst, t.Revision, t.ReplacedEpoch, t.CurrentEpoch, t.CurrentSeq)
+	dst = record.AppendUvarints(dst, uint64(t.Affected), uint64(t.Pending))
 	dst = binary.AppendVarint(dst, t.RemainingMS)
+
 	if t.Lease != nil {
 		dst = lease.AppendLease(dst, t.Lease)
 	}
@@ -81,34 +88,38 @@ func appendResult(dst []byte, t *Result) []byte {
 
 func (r *reader) result() Result {
 	t := Result{Code: core.Code(r.Byte())}
-	carried := r.Flags(resultAll)
-	t.Created = carried&resultCreated != 0
-	t.Revision, t.ReplacedEpoch = r.Uvarint(), r.Uvarint()
-	t.CurrentEpoch, t.CurrentSeq = r.Uvarint(), r.Uvarint()
-	t.Affected, t.Pending = int(r.Uvarint32()), int(r.Uvarint32())
+	flags := r.Flags(resultAll)
+	t.Created = flags&resultCreated != 0
+	t.Revision = r.Uvarint()
+	t.ReplacedEpoch = r.Uvarint()
+	t.CurrentEpoch = r.Uvarint()
+	t.CurrentSeq = r.Uvarint()
+	t.Affected = int(r.Uvarint32())
+	t.Pending = int(r.Uvarint32())
 	t.RemainingMS = r.Varint()
-	if carried&resultLease != 0 {
+
+	if flags&resultLease != 0 {
 		t.Lease = new(lease.ReadLease(&r.Reader))
 	}
-	if carried&resultEndRecord != 0 {
+	if flags&resultEndRecord != 0 {
 		t.EndRecord = new(lease.ReadEndRecord(&r.Reader))
 	}
-	if carried&resultMail != 0 {
+	if flags&resultMail != 0 {
 		t.Mail = r.mailResult()
 	}
-	if carried&resultFanout != 0 {
+	if flags&resultFanout != 0 {
 		t.Fanout = new(mail.ReadFanout(&r.Reader))
 	}
-	if carried&resultPrevious != 0 {
+	if flags&resultPrevious != 0 {
 		t.Previous = new(lease.ReadLease(&r.Reader))
 	}
 	t.Beats = r.beatResults()
 	return t
 }
 
-// maxRenewed bounds the beat results that are decoded together, since a few bytes can
+// maxBeatResults bounds the beat results that are decoded together, since a few bytes can
 // stand for many of them. A frame of a node has at most 10,000.
-const maxRenewed = 1 << 16
+const maxBeatResults = 1 << 16
 
 // appendBeatResults encodes runs of equal results. Most leases of a batch have the same
 // TTL and no mail, so the results of thousands of beats take a few bytes.
@@ -119,7 +130,8 @@ func appendBeatResults(dst []byte, beats []BeatResult) []byte {
 		for n < len(beats) && beats[n] == beats[0] {
 			n++
 		}
-		dst = appendBeatResult(binary.AppendUvarint(dst, uint64(n)), &beats[0])
+		dst = binary.AppendUvarint(dst, uint64(n))
+		dst = appendBeatResult(dst, &beats[0])
 		beats = beats[n:]
 	}
 	return dst
@@ -134,10 +146,11 @@ func appendBeatResult(dst []byte, b *BeatResult) []byte {
 }
 
 func (r *reader) beatResults() []BeatResult {
-	n := r.renewals()
+	n := r.countBeatResults()
 	if n == 0 {
 		return nil
 	}
+
 	beats := make([]BeatResult, n)
 	for rest := beats; len(rest) > 0; {
 		run := r.Uvarint()
@@ -151,14 +164,14 @@ func (r *reader) beatResults() []BeatResult {
 	return beats
 }
 
-// renewals reads how many beat results a Result has.
-func (r *reader) renewals() int {
+// countBeatResults reads how many beat results a Result has.
+func (r *reader) countBeatResults() int {
 	n := r.Uvarint()
-	if n > uint64(maxRenewed-r.renewed) {
+	if n > uint64(maxBeatResults-r.beatResultCount) {
 		r.Fail()
 		return 0
 	}
-	r.renewed += int(n)
+	r.beatResultCount += int(n)
 	return int(n)
 }
 
@@ -169,7 +182,13 @@ func fillBeats(beats []BeatResult, b BeatResult) {
 }
 
 func (r *reader) beatResult() BeatResult {
-	return BeatResult{core.Code(r.Byte()), r.Uvarint32(), r.Uvarint32(), r.Uvarint32(), r.Uvarint()}
+	return BeatResult{
+		Code:        core.Code(r.Byte()),
+		TTL:         r.Uvarint32(),
+		RemainingMS: r.Uvarint32(),
+		Pending:     r.Uvarint32(),
+		Current:     r.Uvarint(),
+	}
 }
 
 func appendMailResult(dst []byte, m *mail.Effect) []byte {
@@ -182,10 +201,19 @@ func appendMailResult(dst []byte, m *mail.Effect) []byte {
 }
 
 // mailResult reads a result without the key of the message, which means nothing to the
-// node that asked.
+// node that sent the request.
 func (r *reader) mailResult() *mail.Effect {
-	m := &mail.Effect{Message: mail.Message{ID: r.messageID(), State: mail.MessageState(r.Byte())}}
-	m.Message.Offset, m.Message.Attempts, m.Message.Size = r.Uvarint(), r.Uvarint32(), r.Uvarint32()
-	m.Acked, m.Nacked, m.Dead, m.Pending = int(r.Uvarint32()), int(r.Uvarint32()), int(r.Uvarint32()), int(r.Uvarint32())
-	return m
+	return &mail.Effect{
+		Message: mail.Message{
+			ID:       r.messageID(),
+			State:    mail.MessageState(r.Byte()),
+			Offset:   r.Uvarint(),
+			Attempts: r.Uvarint32(),
+			Size:     r.Uvarint32(),
+		},
+		Acked:   int(r.Uvarint32()),
+		Nacked:  int(r.Uvarint32()),
+		Dead:    int(r.Uvarint32()),
+		Pending: int(r.Uvarint32()),
+	}
 }

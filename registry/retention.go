@@ -31,7 +31,7 @@ func (r Retention) WithDefaults() Retention {
 // Retention returns the limits as the last Serve has set them.
 func (s *State) Retention() Retention { return s.retention }
 
-// setRetention sets the limits of what is kept.
+// setRetention sets the limits, and passes them to the topics.
 func (s *State) setRetention(r Retention) {
 	s.retention = r
 	s.history.SetLimits(r.History)
@@ -48,7 +48,7 @@ func (s *State) hasExcessHistory() bool {
 //
 // Replicas know no disks, and would differ if they did. So while there are too many tombstones, the leader
 // shortens their age until the excess is too old, and afterwards restores it. Every rules level applies that
-// alike. A lower Limits.TotalBytes would trim them too, but would also refuse messages that fit the disk.
+// alike. A lower mail.Limits.TotalBytes would trim them too, but would also refuse messages that fit the disk.
 func (r *Replica) FitTombstones(mono time.Duration, configured Retention, capacity uint64) *Serve {
 	term, serving := r.expiry.Serving()
 	if !serving {
@@ -58,7 +58,8 @@ func (r *Replica) FitTombstones(mono time.Duration, configured Retention, capaci
 	want := configured
 	if cutoff, exceeds := r.mail.TombstoneCutoff(capacity); exceeds {
 		age := r.ClusterNow(mono) - cutoff
-		want.Mail.TombstoneMS = min(max(2, age)-1, configured.WithDefaults().Mail.TombstoneMS) // 0 would be the default
+		shortened := max(2, age) - 1 // at least 1, since 0 would be the default
+		want.Mail.TombstoneMS = min(shortened, configured.WithDefaults().Mail.TombstoneMS)
 	}
 	if want == r.retention {
 		return nil
@@ -73,25 +74,45 @@ func appendRetention(dst []byte, k Retention) []byte {
 	return dst
 }
 
-// values lists all limits, in the order in which they are encoded.
+// values lists all limits except the budget, in the order in which they are encoded.
 func (k *Retention) values() [14]uint64 {
-	m := &k.Mail
 	return [...]uint64{
-		k.History.EndMS, uint64(k.History.EndMax), k.History.EventMS, uint64(k.History.EventMax), k.History.EventBytes,
-		uint64(m.Messages), m.Bytes, m.TotalBytes, uint64(m.MaxAttempts), uint64(m.Tombstones), m.TombstoneMS,
-		uint64(m.Dead), m.DeadMS, uint64(m.Idle),
+		k.History.EndMS,
+		uint64(k.History.EndMax),
+		k.History.EventMS,
+		uint64(k.History.EventMax),
+		k.History.EventBytes,
+		uint64(k.Mail.Messages),
+		k.Mail.Bytes,
+		k.Mail.TotalBytes,
+		uint64(k.Mail.MaxAttempts),
+		uint64(k.Mail.Tombstones),
+		k.Mail.TombstoneMS,
+		uint64(k.Mail.Dead),
+		k.Mail.DeadMS,
+		uint64(k.Mail.Idle),
 	}
 }
 
 func (r *reader) retention() Retention {
 	return Retention{
 		History: history.Limits{
-			EndMS: r.Uvarint(), EndMax: r.Uvarint32(),
-			EventMS: r.Uvarint(), EventMax: r.Uvarint32(), EventBytes: r.Uvarint(),
+			EndMS:      r.Uvarint(),
+			EndMax:     r.Uvarint32(),
+			EventMS:    r.Uvarint(),
+			EventMax:   r.Uvarint32(),
+			EventBytes: r.Uvarint(),
 		},
 		Mail: mail.Limits{
-			Messages: r.Uvarint32(), Bytes: r.Uvarint(), TotalBytes: r.Uvarint(), MaxAttempts: r.Uvarint32(),
-			Tombstones: r.Uvarint32(), TombstoneMS: r.Uvarint(), Dead: r.Uvarint32(), DeadMS: r.Uvarint(), Idle: r.Uvarint32(),
+			Messages:    r.Uvarint32(),
+			Bytes:       r.Uvarint(),
+			TotalBytes:  r.Uvarint(),
+			MaxAttempts: r.Uvarint32(),
+			Tombstones:  r.Uvarint32(),
+			TombstoneMS: r.Uvarint(),
+			Dead:        r.Uvarint32(),
+			DeadMS:      r.Uvarint(),
+			Idle:        r.Uvarint32(),
 		},
 	}
 }

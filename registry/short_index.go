@@ -12,12 +12,12 @@ func (s *State) Origin() uint64 { return max(s.core.First, s.origin) }
 // later SkipRevisions.
 func (s *State) IndexOrigin() uint64 { return max(s.Origin(), s.skips.last()) }
 
-// WasRestored reports whether Origin is that of a restore or a recovery.
+// WasRestored reports whether Origin comes from a restore or a recovery.
 func (s *State) WasRestored() bool { return s.origin > 0 }
 
 // ShortIndex returns a number of at most 14 digits for a revision, for clients that would round a
 // longer one. From origin on, which is an IndexOrigin, each revision has an index of its own.
-// Indexes also grow across a jump, unless the cluster has made more than 16,000 changes a second
+// Indexes also grow across a jump, unless the cluster has made more than 16,000 changes per second
 // on average since the jump before, or its clock has gone back.
 func ShortIndex(revision, origin uint64) uint64 {
 	if revision < origin {

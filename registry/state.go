@@ -11,12 +11,12 @@ import (
 	"github.com/rollcall/rollcall/registry/tables"
 )
 
-// State is the replicated state: live leases, certificates, the newest events, mailboxes,
+// State is the replicated state: live leases, end records, the newest events, mailboxes,
 // and the indexes to find them. It has no lock. Methods that only read may run concurrently.
 type State struct {
 	core      core.State // what the topics share
 	clusterID string
-	origin    uint64 // see Origin; 0 stands for first
+	origin    uint64 // see Origin; 0 stands for core.First
 	skips     skips
 	retention Retention  // as it was set, 0 for a default
 	check     checkpoint // of the last Check
@@ -45,10 +45,10 @@ type entryContext struct {
 	moment     lease.Moment
 	wall       int64 // wall time for renewals; in a replay it differs from core.Wall
 	wallBefore int64 // core.Wall before this entry
-	again      bool  // the entry is replayed: only renewals have an effect
+	replayed   bool  // the loaded state has the entry already, so only renewals have an effect
 	unheard    bool  // nobody needs the results of beats
 	inTxn      bool  // the command is a step of a Txn, so a Leave does not come from the holder
-	begun      int   // holds that began
+	holdsBegun int   // the number of holds that began
 	events     []history.Event
 
 	results []Result // memory to reuse, see Replica.Reuse
@@ -91,19 +91,14 @@ func newState() *State {
 func (s *State) Revision() uint64 { return s.core.Revision }
 
 // Index returns the Raft index of the last applied entry. After a load it is the index of
-// the image, and does not change while older entries are replayed.
+// the state DB, and does not change while older entries are replayed.
 func (s *State) Index() uint64 { return s.core.Index }
 
-// ClusterID returns the id of the cluster, "" before it was founded.
+// ClusterID returns the id of the cluster, "" before it was bootstrapped.
 func (s *State) ClusterID() string { return s.clusterID }
 
 // Now returns the cluster time in milliseconds, and the wall time of the last entry.
 func (s *State) Now() (clusterMS uint64, wall int64) { return s.core.ClusterMS, s.core.Wall }
-
-// The digest is a sum of hashes, one for each live lease, certificate, hold, kept event,
-// message, mailbox, token, contender, blocked slot and sighting. So a change has to hash only what
-// changed, and the order does not matter. The fields that a renewal changes have a hash of
-// their own.
 
 // LastWall returns the wall time of the last entry, in Unix milliseconds.
 func (s *State) LastWall() int64 { return s.core.Wall }

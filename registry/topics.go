@@ -48,7 +48,8 @@ func (s *State) loadTopicRecord(kind record.Kind, key []byte, r *reader) error {
 	return record.ErrMalformed
 }
 
-func (s *State) settleTopics() error {
+// finishLoadedTopics ends the load of each topic, and adds its records to the digest.
+func (s *State) finishLoadedTopics() error {
 	for _, t := range s.topics {
 		if err := t.Loaded(); err != nil {
 			return err

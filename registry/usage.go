@@ -7,9 +7,9 @@ import (
 	"github.com/rollcall/rollcall/registry/tables"
 )
 
-// Usage is the footprint of a state by kind. It is no part of the replicated state.
+// Usage is the footprint of a state by kind. It is not part of the replicated state.
 type Usage struct {
-	Leases     core.Footprint // with all that never gives way, such as locks, jobs and declarations
+	Leases     core.Footprint // with everything that is never trimmed, such as locks, jobs and declarations
 	Mail       core.Footprint // pending messages and dead letters
 	Tombstones core.Footprint
 	Incidents  core.Footprint // that have ended
