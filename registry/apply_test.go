@@ -1,4 +1,4 @@
-package registry
+package registry_test
 
 import (
 	"reflect"
@@ -7,7 +7,9 @@ import (
 
 	"pgregory.net/rapid"
 
+	. "github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/internal/testbed"
 )
 
 // TestReusedIsTheSame: outcomes are correct in memory that had other outcomes before.
@@ -16,13 +18,13 @@ func TestReusedIsTheSame(t *testing.T) {
 		fresh, reusing, epochs := twoBenches(t)
 		for range rapid.IntRange(1, 12).Draw(rt, "entries") {
 			e := Entry{Commands: drawCommands(rt, epochs)}
-			fresh.at.Index++
-			a, b := fresh.r.Apply(fresh.at, &e, 0), reusing.r.Apply(fresh.at, &e, 0)
+			fresh.At.Index++
+			a, b := fresh.R.Apply(fresh.At, &e, 0), reusing.R.Apply(fresh.At, &e, 0)
 			if !reflect.DeepEqual(a, b) {
 				rt.Fatalf("%+v, in its own memory %+v", b, a)
 			}
 			if rapid.Bool().Draw(rt, "reuse") {
-				reusing.r.Reuse(&b)
+				reusing.R.Reuse(&b)
 			}
 		}
 	})
@@ -49,30 +51,30 @@ func TestUnheardIsTheSame(t *testing.T) {
 		heard, unheard, epochs := twoBenches(t)
 		for range rapid.IntRange(1, 8).Draw(rt, "entries") {
 			e := Entry{Commands: []Command{&Renew{NS: drawNS(rt), Beats: drawBeats(rt, epochs)}}}
-			heard.at.Index++
-			a := heard.r.Apply(heard.at, &e, 0)
-			b := unheard.r.ApplyUnheard(heard.at, &e, 0)
+			heard.At.Index++
+			a := heard.R.Apply(heard.At, &e, 0)
+			b := unheard.R.ApplyUnheard(heard.At, &e, 0)
 			if len(b.Results) != 1 || b.Results[0].Beats != nil || a.Revision != b.Revision {
 				rt.Fatalf("unheard: %+v, heard: %+v", b, a)
 			}
-			if heard.r.Digest() != unheard.r.Digest() {
+			if heard.R.Digest() != unheard.R.Digest() {
 				rt.Fatal("the states differ")
 			}
 		}
-		unheard.at = heard.at
-		if out := unheard.entry(&Renew{Beats: Beats{}.Append(epochs[0], MaxJump)}); len(out.Results[0].Beats) != 1 {
+		unheard.At = heard.At
+		if out := unheard.Entry(&Renew{Beats: Beats{}.Append(epochs[0], MaxJump)}); len(out.Results[0].Beats) != 1 {
 			rt.Fatal("the entry after an unheard one has no results")
 		}
 	})
 }
 
 // twoBenches returns two replicas with the same three leases, and their epochs.
-func twoBenches(t *testing.T) (one, other *bench, epochs []uint64) {
+func twoBenches(t *testing.T) (one, other *testbed.Bench, epochs []uint64) {
 	t.Helper()
-	one, other = newBench(t), newBench(t)
+	one, other = testbed.NewBench(t), testbed.NewBench(t)
 	for _, id := range []string{"a", "b", "c"} {
-		epochs = append(epochs, one.grant(id))
-		other.grant(id)
+		epochs = append(epochs, one.Grant(id))
+		other.Grant(id)
 	}
 	return one, other, epochs
 }
@@ -98,14 +100,14 @@ func allocations(t *testing.T, what string, most float64, f func()) {
 // TestHotPathsDoNotAllocate: the allocations of an entry do not grow with the number of
 // its heartbeats.
 func TestHotPathsDoNotAllocate(t *testing.T) {
-	l := load(t, 10_000)
+	l := testbed.NewPopulated(t, 10_000)
 	for _, n := range []int{1, 16, 1000, 8000} {
 		beats := make(Beats, 0, n*BeatSize)
 		renew := &Renew{}
 		e := &Entry{Proposer: "n1", Commands: []Command{renew}}
 		// The results of the entry, and those of its beats.
 		allocations(t, "an entry of renewals", 2, func() {
-			renew.Beats = l.beats(beats[:0], n)
+			renew.Beats = appendBeats(l, beats[:0], n)
 			l.Apply(Position{Index: l.Index() + 1, Term: 1}, e, 0)
 		})
 		data := e.Append(nil)
@@ -116,7 +118,7 @@ func TestHotPathsDoNotAllocate(t *testing.T) {
 		packed := AppendResults(nil, results)
 		allocations(t, "encoding results", 0, func() { packed = AppendResults(packed[:0], results) })
 	}
-	allocations(t, "finding the holder of an epoch", 0, func() { l.Leases().Holder(l.epochs[0]) })
+	allocations(t, "finding the holder of an epoch", 0, func() { l.Leases().Holder(l.Epochs[0]) })
 	mono := time.Duration(0)
 	allocations(t, "a tick", 0, func() {
 		mono += expiry.TickEvery

@@ -1,4 +1,4 @@
-package registry
+package registry_test
 
 import (
 	"errors"
@@ -9,9 +9,11 @@ import (
 
 	"pgregory.net/rapid"
 
+	. "github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/history"
+	"github.com/rollcall/rollcall/registry/internal/testbed"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/policy"
@@ -20,7 +22,7 @@ import (
 
 func TestEntryRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		e := drawEntry(t, 9)
+		e := testbed.DrawEntry(t, 9)
 		if rapid.Bool().Draw(t, "check") {
 			e.Commands = append(e.Commands, &Check{})
 		}
@@ -46,13 +48,13 @@ func normalize(commands []Command) {
 	for _, c := range commands {
 		switch c := c.(type) {
 		case *Renew:
-			c.Beats = nilIfEmpty(c.Beats)
+			c.Beats = testbed.NilIfEmpty(c.Beats)
 		case *Patch:
 			if c.Tags != nil {
-				c.Tags = new(nilIfEmpty(*c.Tags))
+				c.Tags = new(testbed.NilIfEmpty(*c.Tags))
 			}
 			if c.Meta != nil {
-				c.Meta = new(nilIfEmpty(*c.Meta))
+				c.Meta = new(testbed.NilIfEmpty(*c.Meta))
 			}
 		}
 	}
@@ -80,7 +82,7 @@ func drawResult(t *rapid.T) Result {
 	}
 	if rapid.Bool().Draw(t, "with a lease") {
 		l := rapid.Make[lease.Lease]().Draw(t, "lease")
-		l.Slot, l.Spec.Tags, l.Spec.Meta = 0, nilIfEmpty(l.Spec.Tags), nilIfEmpty(l.Spec.Meta)
+		l.Slot, l.Spec.Tags, l.Spec.Meta = 0, testbed.NilIfEmpty(l.Spec.Tags), testbed.NilIfEmpty(l.Spec.Meta)
 		if !l.Spec.IsChild() {
 			l.Spec.Parent = lease.Parent{}
 		}
@@ -103,23 +105,23 @@ func drawResult(t *rapid.T) Result {
 			r.EndRecord.SetSpec(&r.Lease.Spec)
 		}
 	}
-	r.Beats = nilIfEmpty(rapid.SliceOfN(rapid.Make[BeatResult](), 0, 5).Draw(t, "beats"))
+	r.Beats = testbed.NilIfEmpty(rapid.SliceOfN(rapid.Make[BeatResult](), 0, 5).Draw(t, "beats"))
 	return r
 }
 
 func TestDecodeRefuses(t *testing.T) {
 	good := (&Entry{Proposer: "n1", Commands: []Command{&Leave{NS: "ns", ID: "a", Epoch: 1}}}).Append(nil)
-	huge := append([]byte{entryVersion, 0, 0, 0}, 0xff, 0xff, 0xff, 0xff, 0x0f)
+	huge := append([]byte{EntryVersion, 0, 0, 0}, 0xff, 0xff, 0xff, 0xff, 0x0f)
 	for name, data := range map[string][]byte{
 		"nothing":           nil,
 		"another version":   append([]byte{9}, good[1:]...),
 		"a byte too few":    good[:len(good)-1],
 		"a byte too many":   append(good[:len(good):len(good)], 0),
 		"more than is":      huge,
-		"an unknown kind":   {entryVersion, 0, 0, 0, 1, 0, 0, 0, 1, 99},
-		"half a beat":       {entryVersion, 0, 0, 0, 1, 0, 0, 0, 3, byte(kindRenew), 0, 7},
-		"an unknown flag":   {entryVersion, 0, 0, 0, 1, 0, 0, 0, 5, byte(kindPatch), 0, 0, 0, 0x80},
-		"a command too big": {entryVersion, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, byte(kindCheck)},
+		"an unknown kind":   {EntryVersion, 0, 0, 0, 1, 0, 0, 0, 1, 99},
+		"half a beat":       {EntryVersion, 0, 0, 0, 1, 0, 0, 0, 3, byte(KindRenew), 0, 7},
+		"an unknown flag":   {EntryVersion, 0, 0, 0, 1, 0, 0, 0, 5, byte(KindPatch), 0, 0, 0, 0x80},
+		"a command too big": {EntryVersion, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, byte(KindCheck)},
 	} {
 		if _, err := DecodeEntry(data); !errors.Is(err, record.ErrMalformed) {
 			t.Errorf("%s: %v", name, err)
@@ -131,12 +133,12 @@ func FuzzDecodeEntry(f *testing.F) {
 	f.Add((&Entry{Wall: 1, Proposer: "n1", Commands: []Command{
 		&Grant{NS: "a", ID: "x", TTL: 500, Key: "k", Spec: lease.Spec{Tags: []string{"t"}, Meta: []lease.Pair{{Key: "k", Value: "v"}}}},
 		&Renew{Beats: Beats{}.Append(1, 1)}, &RenewNamed{"a", "x", 1, 2}, &Patch{NS: "a", ID: "x", Epoch: 1, Port: new(uint16(1))},
-		newSend(1), &Nack{NS: "ns", ID: "m", Messages: messageIDs(1)}, &Ack{NS: "ns", ID: "m", UpTo: 1}, &Requeue{"ns", "m", messageID(1)},
+		testbed.NewSend(1), &Nack{NS: "ns", ID: "m", Messages: testbed.MessageIDs(1)}, &Ack{NS: "ns", ID: "m", UpTo: 1}, &Requeue{"ns", "m", testbed.MessageID(1)},
 		&Leave{NS: "a", ID: "x", Epoch: 1}, &Evict{NS: "a", ID: "x"}, &Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: 1, Seq: 1, AgeMS: 1, OverdueMS: 1}}}, &Serve{Term: 1, ClusterID: "c"}, &Check{},
 		&Hold{Term: 1, NS: "a", Service: "web", Reason: "1 of 1", MaxMS: 1, RestMS: 1, Expirations: []expiry.Expiration{{Epoch: 1, Seq: 1, AgeMS: 1, OverdueMS: 1}}}, &Release{"a", "web"},
-		&SetRules{Level: core.TokenRules}, createToken("t", policy.AdminRole), revokeFirst(1), &SetQuotas{policy.Quotas{Leases: 1, MailBytes: 1}}, &Evict{NS: "a", ID: "x", By: "t"},
+		&SetRules{Level: core.TokenRules}, testbed.CreateToken("t", policy.AdminRole), testbed.RevokeFirst(1), &SetQuotas{policy.Quotas{Leases: 1, MailBytes: 1}}, &Evict{NS: "a", ID: "x", By: "t"},
 	}}).Append(nil))
-	f.Add((&Entry{Commands: failingCommands()}).Append(nil))
+	f.Add((&Entry{Commands: testbed.FailingCommands()}).Append(nil))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		e, err := DecodeEntry(data)
 		if err != nil {
@@ -147,14 +149,14 @@ func FuzzDecodeEntry(f *testing.F) {
 			t.Fatalf("%+v becomes %+v, %v", e, again, err)
 		}
 		// Every decoded entry can be applied, and has the same outcome on two replicas.
-		a, b := newState(), newState()
+		a, b := NewReplica("n1"), NewReplica("n1")
 		for i := range uint64(2) {
 			at := Position{Index: i + 1, Term: 1}
-			if x, y := a.apply(at, &e), b.apply(at, &again); !reflect.DeepEqual(x, y) {
+			if x, y := a.Apply(at, &e, 0), b.Apply(at, &again, 0); !reflect.DeepEqual(x, y) {
 				t.Fatalf("outcomes %+v and %+v", x, y)
 			}
 		}
-		if err := audit(a); err != nil || a.Digest() != b.Digest() {
+		if err := testbed.Audit(a); err != nil || a.Digest() != b.Digest() {
 			t.Fatalf("%v, digests %x and %x", err, a.Digest(), b.Digest())
 		}
 	})
@@ -174,43 +176,12 @@ func FuzzDecodeResults(f *testing.F) {
 	})
 }
 
-// FuzzDecodeEvent checks that an event which was decoded from a record encodes to it
-// again.
-func FuzzDecodeEvent(f *testing.F) {
-	b := newBench(f)
-	spec := lease.Spec{Service: "web", Tags: []string{"t"}, Meta: []lease.Pair{{Key: "k", Value: "v"}}}
-	b.entry(&Grant{NS: "a", ID: "x", TTL: 500, Spec: spec}, &Grant{NS: "a", ID: "x", TTL: 500, Spec: spec}, &Evict{NS: "a", ID: "x"})
-	failing := newBench(f)
-	failing.entry(failingCommands()...)
-	for i := range failing.r.events.count {
-		f.Add(uint64(i)+1, string(failing.r.events.at(i).record))
-	}
-	for i := range b.r.events.count {
-		f.Add(uint64(i)+1, string(b.r.events.at(i).record))
-	}
-	f.Fuzz(func(t *testing.T, revision uint64, data string) {
-		record := history.eventRecord(data)
-		ev, err := record.decode(revision)
-		if err != nil {
-			return
-		}
-		h := record.head()
-		if h.ns != ev.NS || h.id != ev.ID || h.kind != ev.Type || h.wall != ev.At {
-			t.Fatalf("head %+v of %+v", h, ev)
-		}
-		again, err := history.eventRecord(history.appendEvent(nil, &ev, h.cluster)).decode(revision)
-		if err != nil || !reflect.DeepEqual(again, ev) {
-			t.Fatalf("%+v becomes %+v, %v", ev, again, err)
-		}
-	})
-}
-
 // FuzzLoad loads arbitrary records, one of each kind, and arbitrary packed renewals.
 // Either the load fails, or the state can be used.
 func FuzzLoad(f *testing.F) {
-	s := newState()
-	s.apply(Position{1, 1}, &Entry{Proposer: "n1", Commands: []Command{&Serve{Term: 1, Retention: Retention{History: history.Limits{EventMax: 1}}}, &Grant{NS: "a", ID: "x", TTL: 500, Key: "k"}, &Evict{NS: "a", ID: "x"}, typicalGrant(1, 500)}})
-	s.apply(Position{2, 1}, &Entry{Commands: []Command{&Renew{Beats: Beats{}.Append(3, 2)}}})
+	s := NewReplica("n1")
+	s.Apply(Position{1, 1}, &Entry{Proposer: "n1", Commands: []Command{&Serve{Term: 1, Retention: Retention{History: history.Limits{EventMax: 1}}}, &Grant{NS: "a", ID: "x", TTL: 500, Key: "k"}, &Evict{NS: "a", ID: "x"}, testbed.TypicalGrant(1, 500)}}, 0)
+	s.Apply(Position{2, 1}, &Entry{Commands: []Command{&Renew{Beats: Beats{}.Append(3, 2)}}}, 0)
 	var args [][]byte
 	s.Flush(func(_ record.Kind, key, value []byte) { args = append(args, key, value) })
 	f.Add(args[9], args[6], args[7], args[0], args[1], args[2], args[3], args[4], args[5], s.Renewals())
@@ -221,16 +192,16 @@ func FuzzLoad(f *testing.F) {
 	f.Fuzz(func(t *testing.T, meta, name, service, epoch, lease, ended, certificate, revision, event, renewals []byte) {
 		r := NewReplica("n1")
 		errs := []error{
-			r.Load(record.KindLease, epoch, lease), r.Load(record.KindMeta, []byte(metaKey), meta), r.Load(record.KindMeta, name, service),
+			r.Load(record.KindLease, epoch, lease), r.Load(record.KindMeta, []byte(MetaKey), meta), r.Load(record.KindMeta, name, service),
 			r.Load(record.KindEndRecord, ended, certificate), r.Load(record.KindEvent, revision, event), r.LoadRenewals(renewals),
 		}
 		if errors.Join(errs...) != nil || r.Loaded() != nil {
 			return
 		}
-		if err := audit(r.State); err != nil {
+		if err := testbed.Audit(r); err != nil {
 			t.Fatal(err)
 		}
-		r.Apply(Position{r.Index() + 1, 1}, &Entry{Commands: []Command{typicalGrant(1, 500), &Evict{NS: "default", ID: typicalGrant(1, 1).ID}}}, 0)
+		r.Apply(Position{r.Index() + 1, 1}, &Entry{Commands: []Command{testbed.TypicalGrant(1, 500), &Evict{NS: "default", ID: testbed.TypicalGrant(1, 1).ID}}}, 0)
 	})
 }
 
@@ -262,11 +233,11 @@ func TestBeatResultsInRuns(t *testing.T) {
 // exceeds any frame is refused before memory is allocated for it.
 func TestFewBytesForManyBeats(t *testing.T) {
 	usual := make([]BeatResult, 8000)
-	fillBeats(usual, BeatResult{TTL: 10_000, RemainingMS: 10_000})
+	FillBeats(usual, BeatResult{TTL: 10_000, RemainingMS: 10_000})
 	if n := len(AppendResults(nil, []Result{{Beats: usual}})); n > 40 {
 		t.Errorf("the answer to 8,000 beats has %d bytes", n)
 	}
-	half := make([]BeatResult, maxRenewed/2+1)
+	half := make([]BeatResult, MaxBeatResults/2+1)
 	two := AppendResults(nil, []Result{{Beats: half}, {Beats: half}})
 	if _, err := DecodeResults(two); !errors.Is(err, record.ErrMalformed) {
 		t.Errorf("%d beats in %d bytes: %v", 2*len(half), len(two), err)
@@ -290,7 +261,7 @@ func TestRunsMustFit(t *testing.T) {
 // commands that have no effect in a replay.
 func TestReplayedKeepsRenewals(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		e := drawEntry(t, 9)
+		e := testbed.DrawEntry(t, 9)
 		data := e.Append(nil)
 		want, err := DecodeEntry(data)
 		if err != nil {
@@ -318,9 +289,9 @@ func TestReplayedKeepsRenewals(t *testing.T) {
 // commonCommands returns commands of the most frequent kinds.
 func commonCommands() map[string]Command {
 	commands := map[string]Command{
-		"grant": typicalGrant(1, 10_000),
-		"send":  &Send{NS: "default", ID: "web-000001", Message: messageID(1), TTL: 3_600_000, Body: mail.Body{From: "billing", Data: make([]byte, 200)}},
-		"ack":   &Ack{NS: "default", ID: "web-000001", Messages: []mail.MessageID{messageID(1)}},
+		"grant": testbed.TypicalGrant(1, 10_000),
+		"send":  &Send{NS: "default", ID: "web-000001", Message: testbed.MessageID(1), TTL: 3_600_000, Body: mail.Body{From: "billing", Data: make([]byte, 200)}},
+		"ack":   &Ack{NS: "default", ID: "web-000001", Messages: []mail.MessageID{testbed.MessageID(1)}},
 	}
 	for _, n := range []int{1, 16, 1000, 8000} {
 		commands[fmt.Sprintf("beats=%d", n)] = &Renew{Beats: make(Beats, n*BeatSize)}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/policy"
 	"github.com/rollcall/rollcall/registry/record"
 )
@@ -154,7 +155,7 @@ func TestNewCommandsNeedANewRulesLevel(t *testing.T) {
 		if c.rules() == 0 {
 			continue
 		}
-		s := newState()
+		s := NewReplica("n1")
 		s.core.Rules = c.rules() - 1
 		if r := s.applyCommand(c); r.Code != core.RulesTooOld {
 			t.Errorf("%T below its rules level: code %d", c, r.Code)
@@ -180,7 +181,7 @@ func TestCommandEffects(t *testing.T) {
 }
 
 func TestNilCommandHasNoEffect(t *testing.T) {
-	out := newState().apply(Position{1, 1}, &Entry{Commands: []Command{nil}})
+	out := NewReplica("n1").Apply(Position{1, 1}, &Entry{Commands: []Command{nil}}, 0)
 	if out.Results[0].Code != core.OK || len(out.Events) > 0 || GrowsState(nil) || !ChangesRecords(nil) || CommandSize(nil) != fixedSize {
 		t.Errorf("%+v, size %d", out, CommandSize(nil))
 	}
@@ -192,5 +193,17 @@ func TestCommandsThatKeepRecordsAreReplayed(t *testing.T) {
 		if r := newReader(kind.append(nil)); c.effect() == keepsRecords && kind != kindCheck && !r.isReplayed() {
 			t.Errorf("%T is lost in a restart: add it to reader.isReplayed in codec.go", c)
 		}
+	}
+}
+
+func TestATxnDecodesOnlyWithGrantsPatchesAndLeaves(t *testing.T) {
+	txn := &Txn{[]Condition{{"ns", "a", 7}}, []Command{&Grant{ID: "b", Draining: true}, &Patch{ID: "c", State: new(lease.Alive)}, &Leave{}}}
+	r := newReader(txn.encode(nil))
+	if got := r.command(); r.err() != nil || !reflect.DeepEqual(got, txn) {
+		t.Errorf("decoded %+v: %v", got, r.err())
+	}
+	r = newReader((&Txn{Then: []Command{txn}}).encode(nil))
+	if got := r.command(); got != nil {
+		t.Errorf("decoded a nested transaction: %+v", got)
 	}
 }

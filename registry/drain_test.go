@@ -1,11 +1,13 @@
-package registry
+package registry_test
 
 import (
 	"strings"
 	"testing"
 
+	. "github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
+	"github.com/rollcall/rollcall/registry/internal/testbed"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/tables"
 )
@@ -59,7 +61,7 @@ func TestDrainsAndChecks(t *testing.T) {
 			if strings.HasPrefix(script, "old") {
 				level--
 			}
-			b := newBenchAt(t, &SetRules{Level: level})
+			b := testbed.NewBenchAt(t, &SetRules{Level: level})
 			var last lease.Lease
 			key := tables.Key{Table: tables.Drains, NS: "ns", Name: "a"}
 			for step := range strings.FieldsSeq(strings.TrimPrefix(script, "old")) {
@@ -88,12 +90,12 @@ func TestDrainsAndChecks(t *testing.T) {
 					"raise":    &SetRules{Level: core.DrainRules},
 				}[step]
 				if step == "reload" {
-					b.reload()
-					b.entry(&Serve{Term: 1, ClusterID: "c"})
+					b.Reload()
+					b.Entry(&Serve{Term: 1, ClusterID: "c"})
 					continue
 				}
-				b.wantCode(core.OK, command)
-				l, alive := b.r.Leases().Get("ns", "a")
+				b.WantCode(core.OK, command)
+				l, alive := b.R.Leases().Get("ns", "a")
 				if alive {
 					last = l
 				}

@@ -1,90 +1,69 @@
-package registry
+package registry_test
 
 import (
 	"reflect"
 	"testing"
 
-	"pgregory.net/rapid"
-
+	. "github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/history"
+	"github.com/rollcall/rollcall/registry/internal/testbed"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
-// failingCommands returns the life of a lease that turns critical and fails, in a new state.
-func failingCommands() []Command {
-	return []Command{
-		&SetRules{Level: core.FailureRules},
-		&Grant{NS: "ns", ID: "a", TTL: 500, Spec: lease.Spec{Pinged: true}},
-		&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(lease.Draining), Check: &lease.CheckResult{Critical: true, Output: "disk full"}},
-		&Leave{NS: "ns", ID: "a", Epoch: 1, Failed: true, Reason: "exit code 7"},
-	}
-}
-
-// drawFailures returns commands that register an id, and may make it critical and let it fail.
-// They take effect if they are the first after revision.
-func drawFailures(t *rapid.T, revision uint64) []Command {
-	ns, id, text := someNS.Draw(t, "ns"), someID.Draw(t, "id"), rapid.SampledFrom([]string{"", "down"}).Draw(t, "text")
-	return []Command{
-		&Grant{NS: ns, ID: id, TTL: 1000},
-		&Patch{NS: ns, ID: id, Epoch: revision + 1, State: new(lease.Draining), Check: &lease.CheckResult{Critical: true, Output: text}},
-		&Leave{NS: ns, ID: id, Epoch: revision + 1, Failed: true, Reason: text},
-	}[:rapid.IntRange(2, 3).Draw(t, "steps")]
-}
-
 // wantLogged checks that the event log has the events as Apply returned them.
-func (b *bench) wantLogged(events []history.Event) {
-	b.t.Helper()
+func wantLogged(b *testbed.Bench, events []history.Event) {
+	b.T.Helper()
 	for _, want := range events {
-		got, err := b.r.events.at(b.r.events.indexAfter(want.Revision - 1)).record.decode(want.Revision)
+		got, kept := b.R.History().EventsAfter(want.Revision-1, 1)
 		for _, l := range []*lease.Lease{want.Lease, want.Before} {
 			if l != nil {
 				l.Slot = 0
 			}
 		}
-		if err != nil || !reflect.DeepEqual(got, want) {
-			b.t.Errorf("the log has %+v, %v, want %+v", got, err, want)
+		if !kept || !reflect.DeepEqual(got, []history.Event{want}) {
+			b.T.Errorf("the log has %+v, want %+v", got, want)
 		}
 	}
 }
 
 func TestFailureReachesChildrenAndSurvivesRestart(t *testing.T) {
-	b := newPresenceBench(t)
-	parent := b.mustGrant(deviceOf("", "p"))
-	b.mustGrant(childOf(parent, "c", "room"))
-	events := b.wantEvents("left p, left c", &Leave{NS: "ns", ID: "p", Epoch: parent.Epoch, Failed: true, Reason: "exit code 7"})
-	b.reload()
-	b.wantLogged(events)
+	b := testbed.NewPresenceBench(t)
+	parent := b.MustGrant(testbed.DeviceOf("", "p"))
+	b.MustGrant(testbed.ChildOf(parent, "c", "room"))
+	events := b.WantEvents("left p, left c", &Leave{NS: "ns", ID: "p", Epoch: parent.Epoch, Failed: true, Reason: "exit code 7"})
+	b.Reload()
+	wantLogged(b, events)
 	for _, id := range []string{"p", "c"} {
-		if c, _ := b.r.History().EndRecord("ns", id); c.Cause != lease.CauseLeft || !c.Died() || c.Reason != "exit code 7" {
+		if c, _ := b.R.History().EndRecord("ns", id); c.Cause != lease.CauseLeft || !c.Died() || c.Reason != "exit code 7" {
 			t.Errorf("the end record of %s is %+v", id, c)
 		}
 	}
-	if again, ev := b.applyOne(&Leave{NS: "ns", ID: "p", Epoch: parent.Epoch}); ev != nil || again.Code != core.OK || *again.EndRecord != *events[0].EndRecord {
+	if again, ev := b.ApplyOne(&Leave{NS: "ns", ID: "p", Epoch: parent.Epoch}); ev != nil || again.Code != core.OK || *again.EndRecord != *events[0].EndRecord {
 		t.Errorf("a repeated leave gets %+v", again)
 	}
 }
 
 func TestFailuresFlapAsSoonAsExpiries(t *testing.T) {
 	for _, failed := range []bool{false, true} {
-		b := newPresenceBench(t)
+		b := testbed.NewPresenceBench(t)
 		for range 3 {
-			b.entry(&Leave{NS: "ns", ID: "a", Epoch: b.grant("a"), Failed: failed})
+			b.Entry(&Leave{NS: "ns", ID: "a", Epoch: b.Grant("a"), Failed: failed})
 		}
-		if got := b.r.History().Flapping("ns", "a", b.r.core.ClusterMS); got != failed {
+		if got := b.R.History().Flapping("ns", "a", b.ClusterMS()); got != failed {
 			t.Errorf("failed = %t: flapping = %t after three leaves", failed, got)
 		}
 	}
 }
 
 func TestCheckLastsWhileTheLeaseDrains(t *testing.T) {
-	b := newPresenceBench(t)
-	epoch, critical := b.grant("a"), lease.CheckResult{Critical: true, Output: "disk full"}
-	d := b.saved()
+	b := testbed.NewPresenceBench(t)
+	epoch, critical := b.Grant("a"), lease.CheckResult{Critical: true, Output: "disk full"}
+	d := b.Saved()
 	reload := func() {
-		d.flush(b.r.State)
+		d.Flush(b.R.State)
 		var err error
-		if b.r, err = d.loaded(); err != nil {
+		if b.R, err = d.Loaded(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -102,43 +81,43 @@ func TestCheckLastsWhileTheLeaseDrains(t *testing.T) {
 		{new(lease.Alive), nil, "updated a", lease.CheckResult{}},
 		{new(lease.Draining), &critical, "draining a", critical},
 	} {
-		events := b.wantEvents(step.events, &Patch{NS: "ns", ID: "a", Epoch: epoch, State: step.state, Check: step.check})
-		slot, _ := b.r.leases.FindEpoch(epoch)
-		if got := b.r.leases.At(slot).Relations().Check; got != step.want {
+		events := b.WantEvents(step.events, &Patch{NS: "ns", ID: "a", Epoch: epoch, State: step.state, Check: step.check})
+		slot, _ := b.R.Leases().FindEpoch(epoch)
+		if got := b.R.Leases().At(slot).Relations().Check; got != step.want {
 			t.Errorf("step %d: the ties have the check %+v", i, got)
 		}
 		reload()
-		b.wantLogged(events)
-		if l, _ := b.r.Leases().Get("ns", "a"); l.Spec.Check != step.want {
+		wantLogged(b, events)
+		if l, _ := b.R.Leases().Get("ns", "a"); l.Spec.Check != step.want {
 			t.Errorf("step %d: the check is %+v", i, l.Spec.Check)
 		}
 	}
-	b.wantEvents("evicted a", &Evict{NS: "ns", ID: "a"})
+	b.WantEvents("evicted a", &Evict{NS: "ns", ID: "a"})
 	reload()
-	ended, _ := b.r.History().EndRecord("ns", "a")
+	ended, _ := b.R.History().EndRecord("ns", "a")
 	if spec, _ := ended.Spec(); spec.Check != critical {
 		t.Errorf("the end record has the check %+v", spec.Check)
 	}
 }
 
 func TestPingedIsStored(t *testing.T) {
-	b := newBench(t)
-	events := b.wantEvents("registered a, draining a, left a", failingCommands()...)
-	b.mustGrant(&Grant{NS: "ns", ID: "b", TTL: 500, Spec: lease.Spec{Pinged: true}})
-	b.reload()
-	b.wantLogged(events)
-	ended, _ := b.r.History().EndRecord("ns", "a")
+	b := testbed.NewBench(t)
+	events := b.WantEvents("registered a, draining a, left a", testbed.FailingCommands()...)
+	b.MustGrant(&Grant{NS: "ns", ID: "b", TTL: 500, Spec: lease.Spec{Pinged: true}})
+	b.Reload()
+	wantLogged(b, events)
+	ended, _ := b.R.History().EndRecord("ns", "a")
 	spec, _ := ended.Spec()
-	if l, _ := b.r.Leases().Get("ns", "b"); !l.Spec.Pinged || !spec.Pinged {
+	if l, _ := b.R.Leases().Get("ns", "b"); !l.Spec.Pinged || !spec.Pinged {
 		t.Errorf("the lease has %+v, the end record %+v", l.Spec, spec)
 	}
 }
 
 func TestFailuresAndChecksNeedTheirRulesLevel(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: core.FailureRules - 1})
+	b := testbed.NewBenchAt(t, &SetRules{Level: core.FailureRules - 1})
 	critical := &Grant{NS: "ns", ID: "b", Draining: true, Spec: lease.Spec{Check: lease.CheckResult{Critical: true}}}
-	for _, c := range append(failingCommands()[1:], critical, &Txn{Then: []Command{critical}}) {
-		if r, _ := b.applyOne(c); r.Code != core.RulesTooOld {
+	for _, c := range append(testbed.FailingCommands()[1:], critical, &Txn{Then: []Command{critical}}) {
+		if r, _ := b.ApplyOne(c); r.Code != core.RulesTooOld {
 			t.Errorf("%+v: code %d", c, r.Code)
 		}
 	}

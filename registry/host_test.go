@@ -1,4 +1,4 @@
-package registry
+package registry_test
 
 import (
 	"fmt"
@@ -6,7 +6,9 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
+	. "github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/internal/testbed"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -36,11 +38,11 @@ func TestReplacedMetaKeepsTheHost(t *testing.T) {
 		{"earlier level", core.KeptHostRules - 1, Patch{Meta: &[]lease.Pair{rack}}, []lease.Pair{rack}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			b := newBenchAt(t, &SetRules{Level: tc.level})
-			l := b.entry(&Grant{NS: "ns", ID: "w", TTL: 5000, Spec: lease.Spec{Meta: []lease.Pair{host, zone}}}).Results[0].Lease
+			b := testbed.NewBenchAt(t, &SetRules{Level: tc.level})
+			l := b.Entry(&Grant{NS: "ns", ID: "w", TTL: 5000, Spec: lease.Spec{Meta: []lease.Pair{host, zone}}}).Results[0].Lease
 
 			tc.patch.NS, tc.patch.ID, tc.patch.Epoch = l.NS, l.ID, l.Epoch
-			got := b.entry(&tc.patch).Results[0].Lease.Spec.Meta
+			got := b.Entry(&tc.patch).Results[0].Lease.Spec.Meta
 
 			if !slices.Equal(got, tc.want) {
 				t.Errorf("meta: got %v, want %v", got, tc.want)
@@ -51,12 +53,12 @@ func TestReplacedMetaKeepsTheHost(t *testing.T) {
 
 func TestKeepingTheHostIsNoChange(t *testing.T) {
 	meta := []lease.Pair{{Key: hostname.MetaKey, Value: "db1"}, {Key: "zone", Value: "a"}}
-	b := newBenchAt(t, &SetRules{Level: core.KeptHostRules})
-	l := b.entry(&Grant{NS: "ns", ID: "w", TTL: 5000, Spec: lease.Spec{Meta: meta}}).Results[0].Lease
+	b := testbed.NewBenchAt(t, &SetRules{Level: core.KeptHostRules})
+	l := b.Entry(&Grant{NS: "ns", ID: "w", TTL: 5000, Spec: lease.Spec{Meta: meta}}).Results[0].Lease
 
-	b.entry(&Patch{NS: l.NS, ID: l.ID, Epoch: l.Epoch, Meta: new(meta[1:])})
+	b.Entry(&Patch{NS: l.NS, ID: l.ID, Epoch: l.Epoch, Meta: new(meta[1:])})
 
-	if got := b.r.Revision(); got != l.Revision {
+	if got := b.R.Revision(); got != l.Revision {
 		t.Errorf("revision: got %d, want %d", got, l.Revision)
 	}
 }

@@ -1,96 +1,97 @@
-package registry
+package registry_test
 
 import (
-	"fmt"
 	"math"
 	"reflect"
 	"slices"
 	"testing"
 
+	. "github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
 	"github.com/rollcall/rollcall/registry/history"
+	"github.com/rollcall/rollcall/registry/internal/testbed"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/query"
 )
 
 func TestGrantMakesALease(t *testing.T) {
-	b := newBench(t)
+	b := testbed.NewBench(t)
 	spec := lease.Spec{Service: "web", Address: "10.0.0.5", Port: 8080, Tags: []string{"v2"}, Meta: []lease.Pair{{Key: "zone", Value: "a"}}}
-	r, ev := b.applyOne(&Grant{NS: "ns", ID: "web-1", Spec: spec, TTL: 10_000})
+	r, ev := b.ApplyOne(&Grant{NS: "ns", ID: "web-1", Spec: spec, TTL: 10_000})
 	want := lease.Lease{
 		NS: "ns", ID: "web-1", Spec: spec, State: lease.Alive, Epoch: 1, TTL: 10_000,
-		GrantedAt: b.wall, RenewedAt: b.wall, Revision: 1,
+		GrantedAt: b.Wall, RenewedAt: b.Wall, Revision: 1,
 	}
 	if !r.Created || r.Revision != 1 || r.RemainingMS != 10_000 || !reflect.DeepEqual(*r.Lease, want) {
 		t.Errorf("result %+v\nlease %+v", r, r.Lease)
 	}
-	wantEvent := history.Event{Revision: 1, Type: history.EventRegistered, NS: "ns", ID: "web-1", Service: "web", Epoch: 1, At: b.wall, Lease: r.Lease}
+	wantEvent := history.Event{Revision: 1, Type: history.EventRegistered, NS: "ns", ID: "web-1", Service: "web", Epoch: 1, At: b.Wall, Lease: r.Lease}
 	if !reflect.DeepEqual(*ev, wantEvent) {
 		t.Errorf("event %+v", ev)
 	}
-	if got := b.r.Query().Services("ns", "", 1000); !reflect.DeepEqual(got, []query.ServiceCount{{Service: "web", Alive: 1, Revision: 1}}) {
+	if got := b.R.Query().Services("ns", "", 1000); !reflect.DeepEqual(got, []query.ServiceCount{{Service: "web", Alive: 1, Revision: 1}}) {
 		t.Errorf("services %+v", got)
 	}
-	b.check()
+	b.Check()
 }
 
 func TestTakeOverIsOneEventWithBoth(t *testing.T) {
-	b := newBench(t)
-	old := b.grant("a")
-	b.beat(old, 4)
-	r, ev := b.applyOne(&Grant{NS: "ns", ID: "a", TTL: 5000, Spec: lease.Spec{Service: "web"}})
+	b := testbed.NewBench(t)
+	old := b.Grant("a")
+	b.Beat(old, 4)
+	r, ev := b.ApplyOne(&Grant{NS: "ns", ID: "a", TTL: 5000, Spec: lease.Spec{Service: "web"}})
 	if r.Code != core.OK || r.Created || r.ReplacedEpoch != old || r.Lease.Epoch != 2 {
 		t.Errorf("result %+v", r)
 	}
 	want := lease.EndRecord{
-		NS: "ns", ID: "a", Epoch: old, Cause: lease.CauseReplaced, At: b.wall, Revision: 2, Leader: "n1", Term: 1,
+		NS: "ns", ID: "a", Epoch: old, Cause: lease.CauseReplaced, At: b.Wall, Revision: 2, Leader: "n1", Term: 1,
 		LastSeq: 4, LastRenewalAgeMS: 1000, TTL: 10_000, Missed: 3,
 	}
 	if ev.Type != history.EventReplaced || ev.Lease.Epoch != 2 || ev.Epoch != 2 || ev.Service != "web" || *ev.EndRecord != want {
 		t.Errorf("event %+v, certificate %+v", ev, ev.EndRecord)
 	}
-	if got := b.beat(old, 5); got.Code != core.Superseded || got.Current != 2 {
+	if got := b.Beat(old, 5); got.Code != core.Superseded || got.Current != 2 {
 		t.Errorf("a beat of the old epoch: %+v", got)
 	}
-	b.check()
+	b.Check()
 }
 
 func TestIfAbsentMeetsTheHolder(t *testing.T) {
-	b := newBench(t)
-	epoch := b.grant("a")
-	r, ev := b.applyOne(&Grant{NS: "ns", ID: "a", TTL: 1, IfAbsent: true})
+	b := testbed.NewBench(t)
+	epoch := b.Grant("a")
+	r, ev := b.ApplyOne(&Grant{NS: "ns", ID: "a", TTL: 1, IfAbsent: true})
 	if r.Code != core.Taken || ev != nil || r.Lease.Epoch != epoch || r.RemainingMS != 10_000 {
 		t.Errorf("result %+v", r)
 	}
-	if r, _ := b.applyOne(&Grant{NS: "other", ID: "a", TTL: 1, IfAbsent: true}); r.Code != core.OK {
+	if r, _ := b.ApplyOne(&Grant{NS: "other", ID: "a", TTL: 1, IfAbsent: true}); r.Code != core.OK {
 		t.Errorf("in another namespace: %+v", r)
 	}
 }
 
 func TestIdempotencyKey(t *testing.T) {
 	keyed := func(key string) *Grant { return &Grant{NS: "ns", ID: "a", TTL: 1000, Key: key, IfAbsent: true} }
-	b := newBench(t)
-	first, _ := b.applyOne(keyed("k"))
+	b := testbed.NewBench(t)
+	first, _ := b.ApplyOne(keyed("k"))
 	epoch := first.Lease.Epoch
 
-	if r, ev := b.applyOne(keyed("k")); r.Code != core.Duplicate || ev != nil || r.Lease.Epoch != epoch || r.Created {
+	if r, ev := b.ApplyOne(keyed("k")); r.Code != core.Duplicate || ev != nil || r.Lease.Epoch != epoch || r.Created {
 		t.Errorf("while it lives: %+v", r)
 	}
-	if r, _ := b.applyOne(&Grant{NS: "ns", ID: "other", TTL: 1000, Key: "k"}); r.Code != core.OK {
+	if r, _ := b.ApplyOne(&Grant{NS: "ns", ID: "other", TTL: 1000, Key: "k"}); r.Code != core.OK {
 		t.Errorf("another id: %+v", r)
 	}
-	newer := b.grant("a")
-	if r, _ := b.applyOne(keyed("k")); r.Code != core.Superseded || r.CurrentEpoch != newer {
+	newer := b.Grant("a")
+	if r, _ := b.ApplyOne(keyed("k")); r.Code != core.Superseded || r.CurrentEpoch != newer {
 		t.Errorf("replaced since: %+v", r)
 	}
-	b.applyOne(&Evict{NS: "ns", ID: "a"})
-	if r, _ := b.applyOne(keyed("k")); r.Code != core.Ended || r.EndRecord.Epoch != epoch || r.EndRecord.Cause != lease.CauseReplaced {
+	b.ApplyOne(&Evict{NS: "ns", ID: "a"})
+	if r, _ := b.ApplyOne(keyed("k")); r.Code != core.Ended || r.EndRecord.Epoch != epoch || r.EndRecord.Cause != lease.CauseReplaced {
 		t.Errorf("ended: %+v", r)
 	}
-	b.applyOne(&Serve{Term: 1, ClusterID: "c", Retention: Retention{History: history.Limits{EndMS: 1}}})
-	b.entry()
-	if r, _ := b.applyOne(keyed("k")); r.Code != core.OK || !r.Created {
+	b.ApplyOne(&Serve{Term: 1, ClusterID: "c", Retention: Retention{History: history.Limits{EndMS: 1}}})
+	b.Entry()
+	if r, _ := b.ApplyOne(keyed("k")); r.Code != core.OK || !r.Created {
 		t.Errorf("its certificate forgotten: %+v", r)
 	}
 }
@@ -101,18 +102,18 @@ func TestRepeatedGrantAnswersTheSame(t *testing.T) {
 		old  bool // the id is alive before
 	}{{"a new lease", false}, {"a take-over", true}} {
 		t.Run(tt.name, func(t *testing.T) {
-			b := newBench(t)
+			b := testbed.NewBench(t)
 			if tt.old {
-				b.grant("a")
+				b.Grant("a")
 			}
 			keyed := &Grant{NS: "ns", ID: "a", TTL: 1000, Key: "k", Spec: lease.Spec{Address: "here", Tags: []string{"t"}}}
-			first, _ := b.applyOne(keyed)
+			first, _ := b.ApplyOne(keyed)
 			if (first.ReplacedEpoch != 0) != tt.old || first.Revision != first.Lease.Epoch {
 				t.Fatalf("first: %+v", first)
 			}
-			b.grant("other")
-			b.applyOne(&Patch{NS: "ns", ID: "a", Epoch: first.Lease.Epoch, Port: new(uint16(80))})
-			again, ev := b.applyOne(keyed)
+			b.Grant("other")
+			b.ApplyOne(&Patch{NS: "ns", ID: "a", Epoch: first.Lease.Epoch, Port: new(uint16(80))})
+			again, ev := b.ApplyOne(keyed)
 			if again.Code != core.Duplicate || ev != nil || again.Revision != first.Revision || again.ReplacedEpoch != first.ReplacedEpoch {
 				t.Errorf("again: %+v, first %+v", again, first)
 			}
@@ -142,29 +143,29 @@ func TestRenewal(t *testing.T) {
 		{"beyond everything", []uint64{3}, math.MaxUint64, BeatResult{Code: core.Jump, TTL: 10_000, RemainingMS: 10_000, Current: 3}, 2},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			b := newBench(t)
-			epoch := b.grant("a")
+			b := testbed.NewBench(t)
+			epoch := b.Grant("a")
 			for _, seq := range tt.seqs {
-				b.beat(epoch, seq)
+				b.Beat(epoch, seq)
 			}
-			before := b.r.Revision()
-			if got := b.beat(epoch, tt.seq); got != tt.want {
+			before := b.R.Revision()
+			if got := b.Beat(epoch, tt.seq); got != tt.want {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
-			l, _ := b.r.Leases().Get("ns", "a")
-			if l.Missed != tt.miss || b.r.Revision() != before || l.Seq != l.Renewals+l.Missed {
-				t.Errorf("missed %d of seq %d, revision %d", l.Missed, l.Seq, b.r.Revision())
+			l, _ := b.R.Leases().Get("ns", "a")
+			if l.Missed != tt.miss || b.R.Revision() != before || l.Seq != l.Renewals+l.Missed {
+				t.Errorf("missed %d of seq %d, revision %d", l.Missed, l.Seq, b.R.Revision())
 			}
-			b.check()
+			b.Check()
 		})
 	}
 }
 
 func TestNamedRenewalOfAnotherEpoch(t *testing.T) {
-	b := newBench(t)
-	old := b.grant("a")
-	now := b.grant("a")
-	other := b.grant("b")
+	b := testbed.NewBench(t)
+	old := b.Grant("a")
+	now := b.Grant("a")
+	other := b.Grant("b")
 	for _, tt := range []struct {
 		name  string
 		epoch uint64
@@ -175,47 +176,47 @@ func TestNamedRenewalOfAnotherEpoch(t *testing.T) {
 		{"one of another id, newer", other, core.NotFound},
 		{"one never given", 99, core.NotFound},
 	} {
-		if r, _ := b.applyOne(&RenewNamed{"ns", "a", tt.epoch, 1}); r.Code != tt.want || r.Beats[0].Code != tt.want {
+		if r, _ := b.ApplyOne(&RenewNamed{"ns", "a", tt.epoch, 1}); r.Code != tt.want || r.Beats[0].Code != tt.want {
 			t.Errorf("%s: %+v", tt.name, r)
 		}
 	}
-	b.applyOne(&Leave{NS: "ns", ID: "a", Epoch: now})
-	if r, _ := b.applyOne(&RenewNamed{"ns", "a", now, 2}); r.Code != core.Ended || r.EndRecord.Epoch != now {
+	b.ApplyOne(&Leave{NS: "ns", ID: "a", Epoch: now})
+	if r, _ := b.ApplyOne(&RenewNamed{"ns", "a", now, 2}); r.Code != core.Ended || r.EndRecord.Epoch != now {
 		t.Errorf("after the end: %+v", r)
 	}
-	if r, _ := b.applyOne(&RenewNamed{"ns", "b", now, 2}); r.Code != core.Superseded && r.Code != core.NotFound {
+	if r, _ := b.ApplyOne(&RenewNamed{"ns", "b", now, 2}); r.Code != core.Superseded && r.Code != core.NotFound {
 		t.Errorf("an ended epoch of another id: %+v", r)
 	}
-	if r, _ := b.applyOne(&RenewNamed{"ns", "b", other, MaxJump + 1}); r.Code != core.Jump || r.CurrentSeq != 0 {
+	if r, _ := b.ApplyOne(&RenewNamed{"ns", "b", other, MaxJump + 1}); r.Code != core.Jump || r.CurrentSeq != 0 {
 		t.Errorf("too far: %+v", r)
 	}
 }
 
 func TestLeaveAndEvictAnswerTheSameAgain(t *testing.T) {
-	b := newBench(t)
-	epoch := b.grant("a")
-	left, ev := b.applyOne(&Leave{NS: "ns", ID: "a", Epoch: epoch})
+	b := testbed.NewBench(t)
+	epoch := b.Grant("a")
+	left, ev := b.ApplyOne(&Leave{NS: "ns", ID: "a", Epoch: epoch})
 	if left.Code != core.OK || left.EndRecord.Cause != lease.CauseLeft || ev.Type != history.EventLeft || ev.Lease != nil || ev.Epoch != epoch {
 		t.Errorf("leave: %+v, event %+v", left, ev)
 	}
 	again := func(c Command, want Result) {
 		t.Helper()
-		if r, ev := b.applyOne(c); !reflect.DeepEqual(r, want) || ev != nil {
+		if r, ev := b.ApplyOne(c); !reflect.DeepEqual(r, want) || ev != nil {
 			t.Errorf("%T again: %+v, want %+v", c, r, want)
 		}
 	}
 	again(&Leave{NS: "ns", ID: "a", Epoch: epoch}, left)
 	again(&Evict{NS: "ns", ID: "a"}, Result{Code: core.Ended, Revision: 2, EndRecord: left.EndRecord})
-	newer := b.grant("a")
+	newer := b.Grant("a")
 	again(&Leave{NS: "ns", ID: "a", Epoch: epoch}, left)
-	evicted, ev := b.applyOne(&Evict{NS: "ns", ID: "a"})
+	evicted, ev := b.ApplyOne(&Evict{NS: "ns", ID: "a"})
 	if evicted.EndRecord.Cause != lease.CauseEvicted || ev.Type != history.EventEvicted {
 		t.Errorf("evict: %+v", evicted)
 	}
 	again(&Evict{NS: "ns", ID: "a"}, evicted)
-	again(&Leave{NS: "ns", ID: "a", Epoch: newer}, Result{Code: core.Ended, Revision: b.r.Revision(), EndRecord: evicted.EndRecord})
-	again(&Evict{NS: "ns", ID: "nobody"}, Result{Code: core.NotFound, Revision: b.r.Revision()})
-	b.check()
+	again(&Leave{NS: "ns", ID: "a", Epoch: newer}, Result{Code: core.Ended, Revision: b.R.Revision(), EndRecord: evicted.EndRecord})
+	again(&Evict{NS: "ns", ID: "nobody"}, Result{Code: core.NotFound, Revision: b.R.Revision()})
+	b.Check()
 }
 
 func TestPatch(t *testing.T) {
@@ -235,66 +236,66 @@ func TestPatch(t *testing.T) {
 		{"no tags", Patch{Tags: &[]string{}}, history.EventUpdated},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			b := newBench(t)
-			b.applyOne(&Grant{NS: "ns", ID: "a", TTL: 1000, Spec: lease.Spec{Service: "web", Tags: []string{"v1"}}})
+			b := testbed.NewBench(t)
+			b.ApplyOne(&Grant{NS: "ns", ID: "a", TTL: 1000, Spec: lease.Spec{Service: "web", Tags: []string{"v1"}}})
 			p := tt.patch
 			p.NS, p.ID, p.Epoch = "ns", "a", 1
-			r, ev := b.applyOne(&p)
+			r, ev := b.ApplyOne(&p)
 			if r.Code != core.OK || r.Lease == nil || (ev == nil) != (tt.event == 0) || ev != nil && ev.Type != tt.event {
 				t.Fatalf("result %+v, event %+v", r, ev)
 			}
 			if ev != nil && (r.Lease.Revision != 2 || r.Revision != 2) || ev == nil && r.Revision != 1 {
 				t.Errorf("revision %d, the lease's %d", r.Revision, r.Lease.Revision)
 			}
-			if again, ev := b.applyOne(&p); again.Code != core.OK || ev != nil {
+			if again, ev := b.ApplyOne(&p); again.Code != core.OK || ev != nil {
 				t.Errorf("the same again: %+v", ev)
 			}
-			b.check()
+			b.Check()
 		})
 	}
 }
 
 func TestAliveTakesDrainingBack(t *testing.T) {
-	b := newBench(t)
-	b.applyOne(&Grant{NS: "ns", ID: "a", TTL: 1000, Spec: lease.Spec{Service: "web"}})
-	b.applyOne(&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(lease.Draining)})
-	if got := b.r.Query().Services("ns", "", 1000)[0]; got.Alive != 0 || got.Draining != 1 || got.Revision != 2 {
+	b := testbed.NewBench(t)
+	b.ApplyOne(&Grant{NS: "ns", ID: "a", TTL: 1000, Spec: lease.Spec{Service: "web"}})
+	b.ApplyOne(&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(lease.Draining)})
+	if got := b.R.Query().Services("ns", "", 1000)[0]; got.Alive != 0 || got.Draining != 1 || got.Revision != 2 {
 		t.Errorf("draining: %+v", got)
 	}
-	if _, ev := b.applyOne(&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(lease.Alive)}); ev.Type != history.EventUpdated || ev.Lease.State != lease.Alive {
+	if _, ev := b.ApplyOne(&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(lease.Alive)}); ev.Type != history.EventUpdated || ev.Lease.State != lease.Alive {
 		t.Errorf("event %+v", ev)
 	}
 }
 
 func TestBurialIsConditional(t *testing.T) {
-	b := newBench(t)
-	silent, renewed, left := b.grant("silent"), b.grant("renewed"), b.grant("left")
-	b.beat(silent, 2)
-	b.beat(renewed, 1)
+	b := testbed.NewBench(t)
+	silent, renewed, left := b.Grant("silent"), b.Grant("renewed"), b.Grant("left")
+	b.Beat(silent, 2)
+	b.Beat(renewed, 1)
 	x := &Expire{Term: 1, StallMS: 450, Expirations: []expiry.Expiration{{Epoch: silent, Seq: 2, AgeMS: 10_300, OverdueMS: 300}, {Epoch: renewed, Seq: 1, AgeMS: 10_300, OverdueMS: 300}, {Epoch: left, Seq: 0, AgeMS: 1, OverdueMS: 1}, {Epoch: 99, Seq: 0, AgeMS: 1, OverdueMS: 1}}}
-	b.beat(renewed, 2)
-	b.applyOne(&Leave{NS: "ns", ID: "left", Epoch: left})
-	b.at.Term = 2
-	if r, ev := b.applyOne(x); r.Code != core.WrongTerm || ev != nil {
+	b.Beat(renewed, 2)
+	b.ApplyOne(&Leave{NS: "ns", ID: "left", Epoch: left})
+	b.At.Term = 2
+	if r, ev := b.ApplyOne(x); r.Code != core.WrongTerm || ev != nil {
 		t.Fatalf("in another term: %+v", r)
 	}
-	b.at.Term = 1
-	r, ev := b.applyOne(x)
+	b.At.Term = 1
+	r, ev := b.ApplyOne(x)
 	want := lease.EndRecord{
-		NS: "ns", ID: "silent", Epoch: silent, Cause: lease.CauseExpired, At: b.wall, Revision: 5, Leader: "n1", Term: 1,
+		NS: "ns", ID: "silent", Epoch: silent, Cause: lease.CauseExpired, At: b.Wall, Revision: 5, Leader: "n1", Term: 1,
 		LastSeq: 2, LastRenewalAgeMS: 10_300, TTL: 10_000, OverdueMS: 300, Missed: 1, LeaderStallMS: 450,
 	}
 	if r.Affected != 1 || *ev.EndRecord != want {
 		t.Errorf("buried %d: %+v", r.Affected, ev.EndRecord)
 	}
-	if r, ev := b.applyOne(x); r.Affected != 0 || ev != nil {
+	if r, ev := b.ApplyOne(x); r.Affected != 0 || ev != nil {
 		t.Errorf("the same again: %+v", r)
 	}
-	b.check()
+	b.Check()
 }
 
 func TestServeFoundsOnce(t *testing.T) {
-	b := newBench(t)
+	b := testbed.NewBench(t)
 	for _, tt := range []struct {
 		serve Serve
 		want  core.Code
@@ -304,67 +305,20 @@ func TestServeFoundsOnce(t *testing.T) {
 		{Serve{Term: 1, ClusterID: "d"}, core.ForeignCluster},
 		{Serve{Term: 1, ClusterID: "c"}, core.OK},
 	} {
-		if r, _ := b.applyOne(&tt.serve); r.Code != tt.want {
+		if r, _ := b.ApplyOne(&tt.serve); r.Code != tt.want {
 			t.Errorf("%+v: code %d", tt.serve, r.Code)
 		}
 	}
-	if b.r.ClusterID() != "c" {
-		t.Errorf("cluster id %q", b.r.ClusterID())
+	if b.R.ClusterID() != "c" {
+		t.Errorf("cluster id %q", b.R.ClusterID())
 	}
-}
-
-func TestCertificatesAreForgotten(t *testing.T) {
-	b := newBench(t)
-	end := func(n int) (epochs []uint64) {
-		for i := range n {
-			id := fmt.Sprint("id", i)
-			epochs = append(epochs, b.grant(id))
-			b.applyOne(&Evict{NS: "ns", ID: id})
-		}
-		return epochs
-	}
-	b.applyOne(&Serve{Term: 1, Retention: Retention{History: history.Limits{EndMax: 3, EndMS: 60_000}}})
-	epochs := end(5)
-	for i, epoch := range epochs {
-		if _, kept := b.r.History().EndRecordOf(epoch); kept != (i >= 2) {
-			t.Errorf("number %d of 5 is kept: %v", i, kept)
-		}
-		if got := b.beat(epoch, 1).Code; (got == core.Ended) != (i >= 2) {
-			t.Errorf("a beat of number %d: code %d", i, got)
-		}
-	}
-	for range 70 { // a second each
-		b.entry()
-	}
-	if _, kept := b.r.History().EndRecord("ns", "id4"); kept {
-		t.Error("kept beyond its age")
-	}
-	b.check()
-}
-
-func TestForgettingIsBounded(t *testing.T) {
-	b := newBench(t)
-	const n = 2*history.ForgetFloor + 10
-	for i := range n {
-		b.entry(&Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 1}, &Evict{NS: "ns", ID: fmt.Sprint(i)})
-	}
-	b.applyOne(&Serve{Term: 1, Retention: Retention{History: history.Limits{EndMax: 1}}})
-	if left := b.r.history.CountEnds(); left != n-history.ForgetFloor {
-		t.Errorf("%d of %d are left after one entry", left, n)
-	}
-	b.entry()
-	b.entry()
-	if left := b.r.history.CountEnds(); left != 1 {
-		t.Errorf("%d are left", left)
-	}
-	b.check()
 }
 
 func TestTimeOnlyGrows(t *testing.T) {
-	s := newState()
+	s := NewReplica("n1")
 	term := uint64(1)
 	step := func(wall int64, advance uint32) (uint64, int64) {
-		s.apply(Position{Index: s.Index() + 1, Term: term}, &Entry{Wall: wall, Advance: advance})
+		s.Apply(Position{Index: s.Index() + 1, Term: term}, &Entry{Wall: wall, Advance: advance}, 0)
 		return s.Now()
 	}
 	if cluster, _ := step(0, 1000); cluster != 0 {
@@ -374,29 +328,39 @@ func TestTimeOnlyGrows(t *testing.T) {
 	if cluster, wall := step(4000, 5); cluster != 25 || wall != 5000 {
 		t.Errorf("cluster time %d, wall %d", cluster, wall)
 	}
-	if cluster, _ := step(4000, math.MaxUint32); cluster != 25+advanceMax {
+	if cluster, _ := step(4000, math.MaxUint32); cluster != 25+testbed.AdvanceMax {
 		t.Errorf("one entry advanced the cluster time to %d", cluster)
 	}
 	term = 2
-	if cluster, _ := step(4000, 1000); cluster != 25+advanceMax {
+	if cluster, _ := step(4000, 1000); cluster != 25+testbed.AdvanceMax {
 		t.Errorf("the first entry of another term advances it to %d", cluster)
 	}
-	s.core.ClusterMS = math.MaxUint64 - 1
+	CoreOf(s.State).ClusterMS = math.MaxUint64 - 1
 	if cluster, _ := step(0, 10); cluster != math.MaxUint64 {
 		t.Errorf("the cluster time went round to %d", cluster)
 	}
 }
 
 func TestCheckNotesTheDigest(t *testing.T) {
-	b := newBench(t)
-	b.grant("a")
-	b.applyOne(&Check{})
-	index, digest := b.r.LastCheck()
-	if index != 2 || digest != b.r.Digest() {
+	b := testbed.NewBench(t)
+	b.Grant("a")
+	b.ApplyOne(&Check{})
+	index, digest := b.R.LastCheck()
+	if index != 2 || digest != b.R.Digest() {
 		t.Errorf("check at %d, %x", index, digest)
 	}
-	b.beat(1, 1)
-	if b.r.Digest() == digest {
+	b.Beat(1, 1)
+	if b.R.Digest() == digest {
 		t.Error("a renewal does not show in the digest")
 	}
+}
+
+func TestLeaveIdleSparesARenewedLease(t *testing.T) {
+	b := testbed.NewPresenceBench(t)
+	c := testbed.DeviceOf("", "tab")
+	c.Spec.OnClose = lease.OnClose{Leaves: true, GraceMS: 3000}
+	tab, plain := b.MustGrant(c), b.Grant("plain")
+	b.Beat(tab.Epoch, 2)
+	b.WantEvents("", &LeaveIdle{Leave: Leave{NS: "ns", ID: "tab", Epoch: tab.Epoch}, Seq: 1}, &LeaveIdle{Leave: Leave{NS: "ns", ID: "tab", Epoch: plain}, Seq: 2}, &LeaveIdle{Leave: Leave{NS: "ns", ID: "plain", Epoch: plain}, Seq: 0})
+	b.WantEvents("left tab", &LeaveIdle{Leave: Leave{NS: "ns", ID: "tab", Epoch: tab.Epoch}, Seq: 2})
 }

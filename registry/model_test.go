@@ -1,4 +1,4 @@
-package registry
+package registry_test
 
 import (
 	"maps"
@@ -10,8 +10,10 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
+	. "github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/history"
+	"github.com/rollcall/rollcall/registry/internal/testbed"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/query"
 )
@@ -26,7 +28,7 @@ type model struct {
 	time           uint64 // of the cluster
 	leases         map[core.Identity]*modelLease
 	ended          []modelEnd // oldest first
-	holds          map[serviceName]*modelHold
+	holds          map[testbed.ServiceName]*modelHold
 	rules          uint32
 	contenders     map[uint64]*modelSlot // by epoch
 	blocked        []*modelSlot
@@ -272,7 +274,7 @@ func (m *model) patch(c *Patch) answer {
 		to.Spec.Port = *c.Port
 	}
 	if c.Tags != nil {
-		to.Spec.Tags = nilIfEmpty(*c.Tags)
+		to.Spec.Tags = testbed.NilIfEmpty(*c.Tags)
 	}
 	if c.Meta != nil {
 		to.Spec.Meta = *c.Meta
@@ -368,7 +370,7 @@ func listed(live map[core.Identity]lease.Lease, q query.Query) []lease.Lease {
 		has := func(tag string) bool { return slices.Contains(l.Spec.Tags, tag) }
 		hasPair := func(p lease.Pair) bool { return slices.Contains(l.Spec.Meta, p) }
 		if l.NS == q.NS && l.ID > q.After && strings.HasPrefix(l.ID, q.Prefix) &&
-			(q.Service == "" || q.Service == l.Spec.Service) && query.every(q.Tags, has) && query.every(q.Meta, hasPair) &&
+			(q.Service == "" || q.Service == l.Spec.Service) && every(q.Tags, has) && every(q.Meta, hasPair) &&
 			(len(q.States) == 0 || slices.Contains(q.States, l.State)) {
 			found = append(found, l)
 		}
@@ -376,34 +378,27 @@ func listed(live map[core.Identity]lease.Lease, q query.Query) []lease.Lease {
 	return found
 }
 
-func ids(leases []lease.Lease) (list []string) {
-	for _, l := range leases {
-		list = append(list, l.ID)
-	}
-	return list
-}
-
 // The state machine and the model have the same results for every command, and the same
 // live leases.
 func TestStateIsTheModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := newState()
+		s := NewReplica("n1")
 		rules := rapid.SampledFrom([]uint32{core.LatestRules, 0}).Draw(t, "rules")
-		s.apply(Position{Index: 1, Term: 1}, &Entry{Commands: []Command{&SetRules{Level: rules}}}) // from here on advances count
+		s.Apply(Position{Index: 1, Term: 1}, &Entry{Commands: []Command{&SetRules{Level: rules}}}, 0) // from here on advances count
 		m := &model{
-			term: 1, rules: rules, leases: make(map[core.Identity]*modelLease), holds: make(map[serviceName]*modelHold),
+			term: 1, rules: rules, leases: make(map[core.Identity]*modelLease), holds: make(map[testbed.ServiceName]*modelHold),
 			contenders: make(map[uint64]*modelSlot),
 		}
 		h := &modelHistory{model: m}
 		for i := range rapid.IntRange(1, 40).Draw(t, "commands") {
-			c := drawCommand(t, s.Revision())
+			c := testbed.DrawCommand(t, s.Revision())
 			if serve, ok := c.(*Serve); ok {
-				serve.Retention = drawEventRetention(t)
+				serve.Retention = testbed.DrawEventRetention(t)
 			}
 			m.wall = int64(i) * 10
 			e := Entry{Wall: m.wall, Advance: rapid.Uint32Range(0, 3000).Draw(t, "advance"), Proposer: "n1", Commands: []Command{c}}
 			m.time += uint64(e.Advance)
-			out := s.apply(Position{Index: uint64(i) + 2, Term: 1}, &e)
+			out := s.Apply(Position{Index: uint64(i) + 2, Term: 1}, &e, 0)
 			compare(t, out, m.apply(c))
 			m.tidy()
 			m.unblock()
@@ -414,7 +409,7 @@ func TestStateIsTheModel(t *testing.T) {
 			compareLeases(t, s, m)
 			compareList(t, s, m)
 		}
-		if err := audit(s); err != nil {
+		if err := testbed.Audit(s); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -446,9 +441,9 @@ func compare(t *rapid.T, out Outcome, want answer) {
 	}
 }
 
-func compareHolds(t *rapid.T, s *State, m *model) {
-	got := make(map[serviceName]*modelHold)
-	for name, h := range holdsOf(s) {
+func compareHolds(t *rapid.T, s *Replica, m *model) {
+	got := make(map[testbed.ServiceName]*modelHold)
+	for name, h := range testbed.HoldsOf(s.State) {
 		got[name] = &modelHold{h.Reason, h.Since, h.Ends, h.Rests}
 	}
 	if !reflect.DeepEqual(got, m.holds) {
@@ -456,7 +451,7 @@ func compareHolds(t *rapid.T, s *State, m *model) {
 	}
 }
 
-func compareLeases(t *rapid.T, s *State, m *model) {
+func compareLeases(t *rapid.T, s *Replica, m *model) {
 	if s.Leases().Len() != len(m.leases) || s.Revision() != m.revision {
 		t.Fatalf("%d leases at revision %d, want %d at %d", s.Leases().Len(), s.Revision(), len(m.leases), m.revision)
 	}
@@ -479,21 +474,21 @@ func compareLeases(t *rapid.T, s *State, m *model) {
 }
 
 func drawQuery(t *rapid.T) query.Query {
-	q := query.Query{NS: someNS.Draw(t, "query ns"), Service: someService.Draw(t, "query service"), Limit: rapid.IntRange(1, 3).Draw(t, "limit")}
+	q := query.Query{NS: testbed.SomeNS.Draw(t, "query ns"), Service: testbed.SomeService.Draw(t, "query service"), Limit: rapid.IntRange(1, 3).Draw(t, "limit")}
 	q.Prefix = rapid.SampledFrom([]string{"", "z", "y"}).Draw(t, "prefix")
 	q.After = rapid.SampledFrom([]string{"", "x", "z"}).Draw(t, "after")
 	if rapid.Bool().Draw(t, "more conditions") {
-		q.Tags, q.Meta = someTags.Draw(t, "query tags"), drawMeta(t)
+		q.Tags, q.Meta = testbed.SomeTags.Draw(t, "query tags"), testbed.DrawMeta(t)
 		q.States = rapid.SampledFrom([][]lease.State{nil, {lease.Alive}, {lease.Draining, lease.Held}}).Draw(t, "states")
 	}
 	return q
 }
 
-func compareList(t *rapid.T, s *State, m *model) {
+func compareList(t *rapid.T, s *Replica, m *model) {
 	q := drawQuery(t)
-	want := ids(listed(m.present(), q))
+	want := testbed.IDs(listed(m.present(), q))
 	page := s.Query().List(q)
-	got := ids(page.Leases)
+	got := testbed.IDs(page.Leases)
 	n := min(q.Limit, len(want))
 	if !slices.Equal(got, want[:n]) || page.More != (n < len(want)) {
 		t.Fatalf("%+v\nlists %v, more %v, want %v", q, got, page.More, want)
@@ -507,16 +502,16 @@ func compareList(t *rapid.T, s *State, m *model) {
 
 // scopeOf returns the hold that applies to a lease, or nil.
 func (m *model) scopeOf(l *modelLease) *modelHold {
-	if h := m.holds[serviceName{l.NS, l.Spec.Service}]; h != nil {
+	if h := m.holds[testbed.ServiceName{l.NS, l.Spec.Service}]; h != nil {
 		return h
 	}
-	return m.holds[serviceName{l.NS, ""}]
+	return m.holds[testbed.ServiceName{l.NS, ""}]
 }
 
 // held counts the held leases of a service, or of a namespace.
-func (m *model) held(scope serviceName) (count int) {
+func (m *model) held(scope testbed.ServiceName) (count int) {
 	for _, l := range m.leases {
-		if l.State == lease.Held && l.NS == scope.ns && (scope.service == "" || scope.service == l.Spec.Service) {
+		if l.State == lease.Held && l.NS == scope.NS && (scope.Service == "" || scope.Service == l.Spec.Service) {
 			count++
 		}
 	}
@@ -536,7 +531,7 @@ func (m *model) hold(c *Hold) answer {
 		h := m.scopeOf(l)
 		if h == nil {
 			h = &modelHold{c.Reason, m.time, m.time + c.MaxMS, m.time + c.MaxMS + c.RestMS}
-			m.holds[serviceName{c.NS, c.Service}] = h
+			m.holds[testbed.ServiceName{c.NS, c.Service}] = h
 		} else if h.ends <= m.time {
 			continue
 		}
@@ -550,14 +545,14 @@ func (m *model) hold(c *Hold) answer {
 }
 
 func (m *model) endHolds(c *Release) answer {
-	scope := serviceName{c.NS, c.Service}
+	scope := testbed.ServiceName{c.NS, c.Service}
 	a := m.say(core.OK)
 	a.buried = m.held(scope)
-	if h := m.holds[serviceName{ns: c.NS}]; h != nil && m.holds[scope] == nil && a.buried > 0 {
+	if h := m.holds[testbed.ServiceName{NS: c.NS}]; h != nil && m.holds[scope] == nil && a.buried > 0 {
 		m.holds[scope] = new(*h)
 	}
 	for name, h := range m.holds {
-		if (name == scope || c.Service == "" && name.ns == c.NS) && h.ends > m.time {
+		if (name == scope || c.Service == "" && name.NS == c.NS) && h.ends > m.time {
 			h.ends, h.rests = m.time, m.time+h.rests-h.ends
 		}
 	}
@@ -571,4 +566,8 @@ func (m *model) tidy() {
 			delete(m.holds, name)
 		}
 	}
+}
+
+func every[T any](list []T, is func(T) bool) bool {
+	return !slices.ContainsFunc(list, func(v T) bool { return !is(v) })
 }

@@ -1,6 +1,8 @@
 package registry
 
-import "testing"
+import (
+	"testing"
+)
 
 // The settings of a node take their defaults from DefaultRetention.
 func TestDefaultRetentionSetsEveryLimit(t *testing.T) {

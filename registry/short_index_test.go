@@ -1,10 +1,12 @@
-package registry
+package registry_test
 
 import (
 	"testing"
 	"time"
 
+	. "github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/internal/testbed"
 )
 
 func TestShortIndexesGrowAcrossJumps(t *testing.T) {
@@ -33,7 +35,7 @@ func TestTheIndexOriginIsReplicated(t *testing.T) {
 		{"restored, then upgraded", 2, true, restored},
 		{"restored", core.LatestRules, true, restored},
 	} {
-		r, d := NewReplica("n1"), &disk{records: make(map[string][]byte)}
+		r, d := NewReplica("n1"), &testbed.Disk{Records: make(map[string][]byte)}
 		apply := func(wall int64, commands ...Command) {
 			r.Apply(Position{Index: r.Index() + 1, Term: 1}, &Entry{Wall: wall, Commands: commands}, 0)
 		}
@@ -42,8 +44,8 @@ func TestTheIndexOriginIsReplicated(t *testing.T) {
 			r.Restart(Restoration{At: Position{Index: 5, Term: 1}, Revision: FirstRevision(restored), Wall: restored})
 		}
 		apply(restored, &SetRules{Level: core.LatestRules})
-		d.flush(r.State)
-		loaded, err := d.loaded()
+		d.Flush(r.State)
+		loaded, err := d.Loaded()
 		if err != nil {
 			t.Fatal(err)
 		}

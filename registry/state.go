@@ -66,18 +66,8 @@ type timer interface {
 	NoteRefusal(epoch uint64)
 }
 
-// untimed is the timer of a State without a judge.
-type untimed struct{}
-
-func (untimed) Start(uint32, uint32)          {}
-func (untimed) Renew(uint32, uint32)          {}
-func (untimed) Stop(uint32)                   {}
-func (untimed) RemainingInEntry(uint32) int64 { return 0 }
-func (untimed) NoteTakeover(uint32, bool)     {}
-func (untimed) NoteRefusal(uint64)            {}
-
 func newState() *State {
-	s := &State{timer: untimed{}, cascadeStep: cascadeStep}
+	s := &State{cascadeStep: cascadeStep}
 	s.initTopics()
 	s.history = history.New(&s.core, s.Leases(), s.Tables())
 	s.leases.Init(&s.core, s.History())

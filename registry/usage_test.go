@@ -1,4 +1,4 @@
-package registry
+package registry_test
 
 import (
 	"fmt"
@@ -6,14 +6,16 @@ import (
 	"strings"
 	"testing"
 
+	. "github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/history"
+	"github.com/rollcall/rollcall/registry/internal/testbed"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-func (u *Usage) total() core.Footprint {
+func total(u *Usage) core.Footprint {
 	sum := u.Leases.Plus(u.Mail, u.Tombstones, u.Incidents)
 	for _, list := range u.Lists() {
 		sum = sum.Plus(list.Footprint)
@@ -29,16 +31,16 @@ func liveHeap() uint64 {
 }
 
 // inBatches applies n commands.
-func (b *bench) inBatches(n int, command func(i int) Command) {
+func inBatches(b *testbed.Bench, n int, command func(i int) Command) {
 	const batch = 20
 	for from := 0; from < n; from += batch {
 		var commands []Command
 		for i := from; i < min(n, from+batch); i++ {
 			commands = append(commands, command(i))
 		}
-		for _, r := range b.entry(commands...).Results {
+		for _, r := range b.Entry(commands...).Results {
 			if r.Code != core.OK {
-				b.t.Fatalf("%T: got %v, want OK", commands[0], r.Code)
+				b.T.Fatalf("%T: got %v, want OK", commands[0], r.Code)
 			}
 		}
 	}
@@ -51,8 +53,8 @@ func visitor(i, metaBytes int) *Grant {
 	return &Grant{NS: "ns", ID: longID("tab", i), TTL: 10_000, Spec: lease.Spec{Owner: longID("user", i), Service: "lobby", Meta: meta}}
 }
 
-func (b *bench) visit(visitors, metaBytes int) {
-	b.inBatches(2*visitors, func(i int) Command {
+func visit(b *testbed.Bench, visitors, metaBytes int) {
+	inBatches(b, 2*visitors, func(i int) Command {
 		if i%2 == 0 {
 			return visitor(i, metaBytes)
 		}
@@ -60,82 +62,82 @@ func (b *bench) visit(visitors, metaBytes int) {
 	})
 }
 
-func (b *bench) sendToRoom(members, messages int) {
-	b.inBatches(members, func(i int) Command { return visitor(i, 0) })
-	b.inBatches(messages, func(i int) Command {
-		return &Deliver{NS: "ns", Service: "lobby", Message: messageID(i), TTL: 3_600_000, Body: mail.Body{Data: []byte("hello")}}
+func sendToRoom(b *testbed.Bench, members, messages int) {
+	inBatches(b, members, func(i int) Command { return visitor(i, 0) })
+	inBatches(b, messages, func(i int) Command {
+		return &Deliver{NS: "ns", Service: "lobby", Message: testbed.MessageID(i), TTL: 3_600_000, Body: mail.Body{Data: []byte("hello")}}
 	})
 }
 
-func (b *bench) sendToMailboxes(mailboxes, messages int) {
-	b.inBatches(messages, func(i int) Command {
-		send := newSend(i)
+func sendToMailboxes(b *testbed.Bench, mailboxes, messages int) {
+	inBatches(b, messages, func(i int) Command {
+		send := testbed.NewSend(i)
 		send.ID = longID("box", i%mailboxes)
 		return send
 	})
 }
 
-func (b *bench) ackAll(kind string, mailboxes int) {
-	b.inBatches(mailboxes, func(i int) Command { return &DeleteMail{NS: "ns", Mailbox: longID(kind, i)} })
+func ackAll(b *testbed.Bench, kind string, mailboxes int) {
+	inBatches(b, mailboxes, func(i int) Command { return &DeleteMail{NS: "ns", Mailbox: longID(kind, i)} })
 }
 
 // usageLoads fill a state with one kind of record each.
-var usageLoads = map[string]func(b *bench){
-	"instances": func(b *bench) {
-		b.inBatches(10_000, func(i int) Command {
+var usageLoads = map[string]func(b *testbed.Bench){
+	"instances": func(b *testbed.Bench) {
+		inBatches(b, 10_000, func(i int) Command {
 			spec := lease.Spec{Service: fmt.Sprint("web", i%50), Address: "10.0.0.1", Tags: []string{"a", "b"}, Meta: []lease.Pair{{Key: "host", Value: longID("host", i)}}}
 			return &Grant{NS: "ns", ID: longID("web", i), TTL: 10_000, Spec: spec}
 		})
 	},
-	"people": func(b *bench) { b.inBatches(5000, func(i int) Command { return visitor(i, 100) }) },
-	"memberships": func(b *bench) {
-		b.inBatches(3000, func(i int) Command {
+	"people": func(b *testbed.Bench) { inBatches(b, 5000, func(i int) Command { return visitor(i, 100) }) },
+	"memberships": func(b *testbed.Bench) {
+		inBatches(b, 3000, func(i int) Command {
 			device := visitor(i, 0)
 			room := Grant{NS: "ns", ID: longID("room", i), Spec: lease.Spec{Owner: device.Spec.Owner, Service: fmt.Sprint("room", i/10)}}
 			return &Join{Device: *device, Rooms: GrantBatch{[]Grant{room}}}
 		})
 	},
-	"locks": func(b *bench) {
-		b.inBatches(5000, func(i int) Command {
+	"locks": func(b *testbed.Bench) {
+		inBatches(b, 5000, func(i int) Command {
 			return &Contend{Grant: Grant{NS: "ns", ID: longID("lock", i) + ":a", TTL: 10_000}, Limit: 1}
 		})
 	},
-	"visits":       func(b *bench) { b.visit(5000, 100) },
-	"large visits": func(b *bench) { b.visit(200, 17_000) },
-	"messages":     func(b *bench) { b.sendToMailboxes(100, 30_000) },
-	"mailboxes":    func(b *bench) { b.sendToMailboxes(5000, 5000) },
-	"copies":       func(b *bench) { b.sendToRoom(100, 400) },
-	"owners' mail": func(b *bench) {
-		b.inBatches(100, func(i int) Command { return visitor(i, 0) })
-		b.inBatches(10_000, func(i int) Command {
-			return &Deliver{NS: "ns", Owner: longID("user", i%100), Message: messageID(i), TTL: 3_600_000, Body: mail.Body{Data: []byte("hello")}}
+	"visits":       func(b *testbed.Bench) { visit(b, 5000, 100) },
+	"large visits": func(b *testbed.Bench) { visit(b, 200, 17_000) },
+	"messages":     func(b *testbed.Bench) { sendToMailboxes(b, 100, 30_000) },
+	"mailboxes":    func(b *testbed.Bench) { sendToMailboxes(b, 5000, 5000) },
+	"copies":       func(b *testbed.Bench) { sendToRoom(b, 100, 400) },
+	"owners' mail": func(b *testbed.Bench) {
+		inBatches(b, 100, func(i int) Command { return visitor(i, 0) })
+		inBatches(b, 10_000, func(i int) Command {
+			return &Deliver{NS: "ns", Owner: longID("user", i%100), Message: testbed.MessageID(i), TTL: 3_600_000, Body: mail.Body{Data: []byte("hello")}}
 		})
 	},
-	"tombstones": func(b *bench) {
-		b.sendToMailboxes(100, 30_000)
-		b.ackAll("box", 100)
+	"tombstones": func(b *testbed.Bench) {
+		sendToMailboxes(b, 100, 30_000)
+		ackAll(b, "box", 100)
 	},
 }
 
 func TestUsageMatchesTheHeap(t *testing.T) {
 	for name, fill := range usageLoads {
 		t.Run(name, func(t *testing.T) {
-			b := newBenchAt(t, &SetRules{Level: core.LatestRules})
+			b := testbed.NewBenchAt(t, &SetRules{Level: core.LatestRules})
 			before := liveHeap()
 			fill(b)
 
 			const pageOverhead = 20 // of a record in state.db
 			var stored int
-			b.r.Flush(func(_ record.Kind, key, value []byte) {
+			b.R.Flush(func(_ record.Kind, key, value []byte) {
 				if value != nil {
 					stored += len(key) + len(value) + pageOverhead
 				}
 			})
 			heap := liveHeap() - before
-			usage := b.r.Usage()
+			usage := b.R.Usage()
 
-			ofHeap := float64(usage.total().Memory) / float64(heap)
-			ofDisk := float64(usage.total().Disk) / float64(stored)
+			ofHeap := float64(total(&usage).Memory) / float64(heap)
+			ofDisk := float64(total(&usage).Disk) / float64(stored)
 			t.Logf("the estimate is %.2f of the heap (%d bytes), and %.2f of the records (%d bytes)", ofHeap, heap, ofDisk, stored)
 			if ofHeap < 0.9 || ofHeap > 1.35 {
 				t.Errorf("got an estimate of %.2f times the heap, want 0.9 to 1.35", ofHeap)
@@ -148,49 +150,51 @@ func TestUsageMatchesTheHeap(t *testing.T) {
 }
 
 func TestUsageReturnsToZero(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: core.LatestRules})
-	b.sendToRoom(10, 10)
-	b.entry(&Deliver{NS: "ns", Owner: longID("user", 1), Message: messageID(99), TTL: 1000, Body: mail.Body{Data: []byte("hello")}})
-	b.entry(&Patch{NS: "ns", ID: longID("tab", 1), Epoch: b.r.Leases().EpochOf("ns", longID("tab", 1)), Meta: &[]lease.Pair{{Key: "a", Value: "b"}}})
-	b.ackAll("tab", 10)
-	b.inBatches(10, func(i int) Command { return &Evict{NS: "ns", ID: longID("tab", i)} })
+	b := testbed.NewBenchAt(t, &SetRules{Level: core.LatestRules})
+	sendToRoom(b, 10, 10)
+	b.Entry(&Deliver{NS: "ns", Owner: longID("user", 1), Message: testbed.MessageID(99), TTL: 1000, Body: mail.Body{Data: []byte("hello")}})
+	b.Entry(&Patch{NS: "ns", ID: longID("tab", 1), Epoch: b.R.Leases().EpochOf("ns", longID("tab", 1)), Meta: &[]lease.Pair{{Key: "a", Value: "b"}}})
+	ackAll(b, "tab", 10)
+	inBatches(b, 10, func(i int) Command { return &Evict{NS: "ns", ID: longID("tab", i)} })
 
-	if u := b.r.Usage(); u.Leases != (core.Footprint{}) || u.Mail != (core.Footprint{}) {
+	if u := b.R.Usage(); u.Leases != (core.Footprint{}) || u.Mail != (core.Footprint{}) {
 		t.Errorf("got %+v of leases and %+v of mail, want none", u.Leases, u.Mail)
 	}
 }
 
 func TestBudgetLimitsTrimInStepsAndSurviveALoad(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: core.LatestRules})
-	b.visit(3*history.ForgetFloor, 100)
+	const plainEnds = 0 // the list of the leases that are neither children nor pinged
+
+	b := testbed.NewBenchAt(t, &SetRules{Level: core.LatestRules})
+	visit(b, 3*history.ForgetFloor, 100)
 	limits := Retention{History: history.Limits{EndBytes: 50_000}, LastSeen: 10}
-	b.entry(&Serve{Term: 1, ClusterID: "c", Retention: limits})
+	b.Entry(&Serve{Term: 1, ClusterID: "c", Retention: limits})
 
 	entries := 1
-	for ; b.r.NeedsEntry(b.mono) && entries < 10; entries++ {
-		b.entry(&Check{})
+	for ; b.R.NeedsEntry(b.Mono) && entries < 10; entries++ {
+		b.Entry(&Check{})
 	}
-	u := b.r.Usage()
-	if ends := u.Ends[history.plainEnds].Weight; entries != 3 || u.LastSeen.Count != 10 || ends > 50_000 || ends < 49_000 {
+	u := b.R.Usage()
+	if ends := u.Ends[plainEnds].Weight; entries != 3 || u.LastSeen.Count != 10 || ends > 50_000 || ends < 49_000 {
 		t.Errorf("after %d entries: got %d sightings and %d bytes of end records, want 3 entries, 10 and 50,000", entries, u.LastSeen.Count, ends)
 	}
 
-	digest := b.r.Digest()
-	b.reload()
-	if b.r.Retention() != limits || b.r.Digest() != digest || b.r.Usage() != u {
-		t.Errorf("after a load: got %+v and %+v, want %+v and %+v with the same digest", b.r.Retention(), b.r.Usage(), limits, u)
+	digest := b.R.Digest()
+	b.Reload()
+	if b.R.Retention() != limits || b.R.Digest() != digest || b.R.Usage() != u {
+		t.Errorf("after a load: got %+v and %+v, want %+v and %+v with the same digest", b.R.Retention(), b.R.Usage(), limits, u)
 	}
 }
 
 func TestBudgetLimitsNeedTheirLevel(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: core.BudgetRules - 1})
-	b.wantCode(core.RulesTooOld, &Serve{Term: 1, ClusterID: "c", Retention: Retention{LastSeen: 10}})
-	b.wantCode(core.RulesTooOld, &Serve{Term: 1, ClusterID: "c", Retention: Retention{History: history.Limits{EndBytes: 10}}})
+	b := testbed.NewBenchAt(t, &SetRules{Level: core.BudgetRules - 1})
+	b.WantCode(core.RulesTooOld, &Serve{Term: 1, ClusterID: "c", Retention: Retention{LastSeen: 10}})
+	b.WantCode(core.RulesTooOld, &Serve{Term: 1, ClusterID: "c", Retention: Retention{History: history.Limits{EndBytes: 10}}})
 }
 
 func TestOnlyAConsiderablyLargerLeaseCountsAsGrowth(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: core.LatestRules})
-	b.entry(visitor(1, 1000))
+	b := testbed.NewBenchAt(t, &SetRules{Level: core.LatestRules})
+	b.Entry(visitor(1, 1000))
 	large := strings.Repeat("x", 1000)
 
 	for name, tt := range map[string]struct {
@@ -207,7 +211,7 @@ func TestOnlyAConsiderablyLargerLeaseCountsAsGrowth(t *testing.T) {
 	} {
 		tt.patch.NS = "ns"
 		tt.patch.ID = longID("tab", 1)
-		if got := b.r.Enlarges(&tt.patch); got != tt.want {
+		if got := b.R.Enlarges(&tt.patch); got != tt.want {
 			t.Errorf("%s: got %t, want %t", name, got, tt.want)
 		}
 	}

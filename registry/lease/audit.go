@@ -65,4 +65,4 @@ func (t *Table) auditSpellings() error {
 }
 
 // AllHolds returns the holds, also those that rest, in no particular order. It is for tests.
-func AllHolds(t *Table) []*Hold { return slices.Collect(maps.Values(t.holds)) }
+func AllHolds(r *Reader) []*Hold { return slices.Collect(maps.Values(r.holds)) }

@@ -10,7 +10,7 @@ import (
 	"github.com/rollcall/rollcall/registry/internal/slotset"
 )
 
-// The tests of package registry use this file, since only they have real leases. It declares functions
+// The tests of several packages use this file, so it is no export_test.go. It declares functions
 // instead of methods, so that the linker leaves them out of binaries.
 
 // Audit recounts everything that a store keeps up to date, and returns an error if an invariant is
@@ -21,10 +21,10 @@ func Audit(s *Store) error {
 
 // AuditRecords calls check with every pending message and dead letter, stale copies included, and with
 // whether its last nack had a reason. It returns the errors of check.
-func AuditRecords(s *Store, check func(m Message, hasReason bool) error) (err error) {
-	s.each(func(slot uint32, m *message) {
+func AuditRecords(r *Reader, check func(m Message, hasReason bool) error) (err error) {
+	r.each(func(slot uint32, m *message) {
 		if m.state == MessagePending || m.state == MessageDead {
-			err = errors.Join(err, check(s.describe(slot), m.marks&reasoned != 0))
+			err = errors.Join(err, check(r.describe(slot), m.marks&reasoned != 0))
 		}
 	})
 	return err
@@ -37,15 +37,6 @@ func MoveAll(s *Store) {
 			s.moveMessages(b, func(uint32) bool { return true })
 		}
 	}
-}
-
-// CountMailboxes returns the number of mailboxes, idle ones included.
-func CountMailboxes(s *Store) int { return len(s.names) }
-
-// IsBehind reports whether the mailbox of an id has yet to catch up with its lease.
-func IsBehind(s *Store, ns, id string) bool {
-	b := s.mailbox(ns, id)
-	return b != nil && b.behind
 }
 
 // auditMessages checks the invariants of mailboxes and messages.

@@ -36,12 +36,6 @@ func newLastSeenOrder() ordered.Set[*Owner] {
 	return ordered.New(32, func(a, b *Owner) bool { return a.seen.revision < b.seen.revision })
 }
 
-// LimitLastSeen replaces the limits of one namespace and of all. It is for tests.
-func (t *Table) LimitLastSeen(inNamespace, all int) {
-	t.lastSeen.maxInNamespace = inNamespace
-	t.lastSeen.max = all
-}
-
 // LastSeen returns when the owner was last heard from, in Unix milliseconds, or 0 if that is not known.
 func (o *Owner) LastSeen() int64 { return o.seen.wall }
 

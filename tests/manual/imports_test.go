@@ -33,7 +33,7 @@ registry/history registry/lock registry/mail registry/presence: registry/lease r
 registry/expiry: registry/lease registry/core registry/internal/* registry/expiry/internal/wheel
 registry/query: registry/core registry/lease registry/history registry/expiry registry/presence
 registry: registry registry/internal/*
-registry/watch: registry
+registry/watch registry/internal/testbed: registry
 registry/sim internal/tools/replicatest: registry
 internal/boltpages:
 raftstore/damage raftstore/internal/journal raftstore/internal/failpoint raftstore/internal/chanlock raftstore/internal/raftlogger:

@@ -1,0 +1,4 @@
+package policy
+
+// HasOverdueBans reports whether the time of a ban is over.
+func (r *Reader) HasOverdueBans(now uint64) bool { return r.bans.Overdue(now) }

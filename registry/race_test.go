@@ -1,7 +1,0 @@
-//go:build race
-
-package registry
-
-// raceDetector says that the race detector is on, with which tests are ten times slower
-// and take more memory.
-const raceDetector = true
