@@ -47,7 +47,7 @@ func BenchmarkApplyBeats(b *testing.B) {
 	})
 }
 
-// round is how many leases are granted or buried between two stops of the benchmark's
+// round is how many leases are granted or expired between two stops of the benchmark's
 // timer. It is large, since stopping the timer takes longer than an entry.
 const round = 2048
 
@@ -100,7 +100,7 @@ func BenchmarkApplyTakeOver(b *testing.B) {
 	})
 }
 
-// BenchmarkApplyExpire applies an entry that buries leases, with their certificates and
+// BenchmarkApplyExpire applies an entry that expires leases, with their end records and
 // events. They are granted again while the timer is stopped.
 func BenchmarkApplyExpire(b *testing.B) {
 	testbed.Sizes(b, func(b *testing.B, l *testbed.Populated) {
@@ -117,22 +117,22 @@ func BenchmarkApplyExpire(b *testing.B) {
 					}
 					out := l.Commit(&Expire{Term: 1, Expirations: doomed[i%round:][:batch]})
 					if out.Results[0].Affected != batch {
-						b.Fatalf("%d of %d buried", out.Results[0].Affected, batch)
+						b.Fatalf("%d of %d expired", out.Results[0].Affected, batch)
 					}
 				}
-				testbed.ReportPerItem(b, batch, "burial")
+				testbed.ReportPerItem(b, batch, "expiration")
 			})
 		}
 	})
 }
 
-// grantSilent grants leases and returns the burials that end them.
-func grantSilent(l *testbed.Populated, grants []Command) (burials []expiry.Expiration) {
+// grantSilent grants leases and returns the expirations that end them.
+func grantSilent(l *testbed.Populated, grants []Command) (expirations []expiry.Expiration) {
 	for _, r := range l.Commit(grants...).Results {
-		burials = append(burials, expiry.Expiration{Epoch: r.Lease.Epoch, AgeMS: 10_100, OverdueMS: 100})
+		expirations = append(expirations, expiry.Expiration{Epoch: r.Lease.Epoch, AgeMS: 10_100, OverdueMS: 100})
 	}
 	l.FlushAll()
-	return burials
+	return expirations
 }
 
 // BenchmarkApplyMixed applies a typical entry under load: 1,000 renewals, 16 take-overs,
@@ -171,7 +171,7 @@ func draining(r *Result) *Patch {
 	return &Patch{NS: r.Lease.NS, ID: r.Lease.ID, Epoch: r.Lease.Epoch, State: new(lease.Draining)}
 }
 
-// BenchmarkTick is a tick of the judge while 1 lease in 500 fires, because it
+// BenchmarkTick is a tick of the tracker while 1 lease in 500 fires, because it
 // was renewed since it was last looked at.
 func BenchmarkTick(b *testing.B) {
 	testbed.Sizes(b, func(b *testing.B, l *testbed.Populated) {
@@ -236,7 +236,7 @@ func BenchmarkPackRenewals(b *testing.B) {
 	})
 }
 
-// BenchmarkLoad loads a whole image, as a node does when it starts or installs a
+// BenchmarkLoad loads a whole state DB, as a node does when it starts or installs a
 // snapshot.
 func BenchmarkLoad(b *testing.B) {
 	if testing.Short() {
@@ -249,16 +249,16 @@ func BenchmarkLoad(b *testing.B) {
 		kind       record.Kind
 		key, value []byte
 	}
-	var image []stored
+	var records []stored
 	bytes := 0
 	r.Flush(func(kind record.Kind, key, value []byte) {
-		image = append(image, stored{kind, key, value})
+		records = append(records, stored{kind, key, value})
 		bytes += len(key) + len(value)
 	})
 	b.ReportAllocs()
 	for b.Loop() {
 		again := NewReplica("n1")
-		for _, rec := range image {
+		for _, rec := range records {
 			if err := again.Load(rec.kind, rec.key, rec.value); err != nil {
 				b.Fatal(err)
 			}

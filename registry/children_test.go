@@ -83,7 +83,7 @@ func TestParentsEndRecordOutlastsItsChildren(t *testing.T) {
 	}
 }
 
-func TestGrantsWithTiesThatAreRefused(t *testing.T) {
+func TestGrantsWithRelationsThatAreRefused(t *testing.T) {
 	b := testbed.NewPresenceBench(t)
 	parent := b.MustGrant(testbed.DeviceOf("ann", "p"))
 	child := b.MustGrant(testbed.ChildOf(parent, "c", ""))

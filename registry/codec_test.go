@@ -78,7 +78,7 @@ func drawResult(t *rapid.T) Result {
 	r := Result{
 		Code: core.Code(rapid.Byte().Draw(t, "code")), Revision: number.Draw(t, "revision"), Created: rapid.Bool().Draw(t, "created"),
 		ReplacedEpoch: number.Draw(t, "replaced"), CurrentEpoch: number.Draw(t, "epoch"), CurrentSeq: number.Draw(t, "seq"),
-		RemainingMS: rapid.Int64().Draw(t, "remaining"), Affected: rapid.IntRange(0, 1<<31).Draw(t, "buried"),
+		RemainingMS: rapid.Int64().Draw(t, "remaining"), Affected: rapid.IntRange(0, 1<<31).Draw(t, "expired"),
 	}
 	if rapid.Bool().Draw(t, "with a lease") {
 		l := rapid.Make[lease.Lease]().Draw(t, "lease")
@@ -94,8 +94,8 @@ func drawResult(t *rapid.T) Result {
 		}
 		r.Lease = &l
 	}
-	if rapid.Bool().Draw(t, "with a certificate") {
-		r.EndRecord = new(rapid.Make[lease.EndRecord]().Draw(t, "certificate"))
+	if rapid.Bool().Draw(t, "with an end record") {
+		r.EndRecord = new(rapid.Make[lease.EndRecord]().Draw(t, "end record"))
 		r.EndRecord.Cause %= lease.CauseReplaced + 1
 		r.EndRecord.Details, r.EndRecord.Port = "", 0
 		if !r.EndRecord.Failed {
@@ -189,11 +189,11 @@ func FuzzLoad(f *testing.F) {
 		r.Load(record.KindMeta, args[8], args[9]) != nil || r.Loaded() != nil {
 		f.Fatal("the seed does not load")
 	}
-	f.Fuzz(func(t *testing.T, meta, name, service, epoch, lease, ended, certificate, revision, event, renewals []byte) {
+	f.Fuzz(func(t *testing.T, meta, name, service, epoch, lease, ended, endRecord, revision, event, renewals []byte) {
 		r := NewReplica("n1")
 		errs := []error{
 			r.Load(record.KindLease, epoch, lease), r.Load(record.KindMeta, []byte(MetaKey), meta), r.Load(record.KindMeta, name, service),
-			r.Load(record.KindEndRecord, ended, certificate), r.Load(record.KindEvent, revision, event), r.LoadRenewals(renewals),
+			r.Load(record.KindEndRecord, ended, endRecord), r.Load(record.KindEvent, revision, event), r.LoadRenewals(renewals),
 		}
 		if errors.Join(errs...) != nil || r.Loaded() != nil {
 			return
@@ -235,7 +235,7 @@ func TestFewBytesForManyBeats(t *testing.T) {
 	usual := make([]BeatResult, 8000)
 	FillBeats(usual, BeatResult{TTL: 10_000, RemainingMS: 10_000})
 	if n := len(AppendResults(nil, []Result{{Beats: usual}})); n > 40 {
-		t.Errorf("the answer to 8,000 beats has %d bytes", n)
+		t.Errorf("the response to 8,000 beats has %d bytes", n)
 	}
 	half := make([]BeatResult, MaxBeatResults/2+1)
 	two := AppendResults(nil, []Result{{Beats: half}, {Beats: half}})

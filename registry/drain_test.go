@@ -65,7 +65,7 @@ func TestDrainsAndChecks(t *testing.T) {
 			var last lease.Lease
 			key := tables.Key{Table: tables.Drains, NS: "ns", Name: "a"}
 			for step := range strings.FieldsSeq(strings.TrimPrefix(script, "old")) {
-				grant, burials := Grant{NS: "ns", ID: "a", TTL: 1000}, []expiry.Expiration{{Epoch: last.Epoch}}
+				grant, expirations := Grant{NS: "ns", ID: "a", TTL: 1000}, []expiry.Expiration{{Epoch: last.Epoch}}
 				patch := func(state *lease.State, check *lease.CheckResult) Command {
 					return &Patch{NS: "ns", ID: "a", Epoch: last.Epoch, State: state, Check: check}
 				}
@@ -83,8 +83,8 @@ func TestDrainsAndChecks(t *testing.T) {
 					"undo":     patch(new(lease.Alive), nil),
 					"fail":     patch(nil, &lease.CheckResult{Critical: true, Output: "503"}),
 					"pass":     patch(nil, &lease.CheckResult{}),
-					"hold":     &Hold{Term: 1, NS: "ns", Reason: "many", Expirations: burials},
-					"expire":   &Expire{Term: 1, Expirations: burials},
+					"hold":     &Hold{Term: 1, NS: "ns", Reason: "many", Expirations: expirations},
+					"expire":   &Expire{Term: 1, Expirations: expirations},
 					"keep":     &WriteIncidents{Records: []tables.Record{{Key: key, Value: "{}"}}},
 					"forget":   &WriteIncidents{Records: []tables.Record{{Key: key}}},
 					"raise":    &SetRules{Level: core.DrainRules},

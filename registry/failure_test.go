@@ -84,7 +84,7 @@ func TestCheckLastsWhileTheLeaseDrains(t *testing.T) {
 		events := b.WantEvents(step.events, &Patch{NS: "ns", ID: "a", Epoch: epoch, State: step.state, Check: step.check})
 		slot, _ := b.R.Leases().FindEpoch(epoch)
 		if got := b.R.Leases().At(slot).Relations().Check; got != step.want {
-			t.Errorf("step %d: the ties have the check %+v", i, got)
+			t.Errorf("step %d: the relations have the check %+v", i, got)
 		}
 		reload()
 		wantLogged(b, events)

@@ -49,7 +49,7 @@ func TestTakeOverIsOneEventWithBoth(t *testing.T) {
 		LastSeq: 4, LastRenewalAgeMS: 1000, TTL: 10_000, Missed: 3,
 	}
 	if ev.Type != history.EventReplaced || ev.Lease.Epoch != 2 || ev.Epoch != 2 || ev.Service != "web" || *ev.EndRecord != want {
-		t.Errorf("event %+v, certificate %+v", ev, ev.EndRecord)
+		t.Errorf("event %+v, end record %+v", ev, ev.EndRecord)
 	}
 	if got := b.Beat(old, 5); got.Code != core.Superseded || got.Current != 2 {
 		t.Errorf("a beat of the old epoch: %+v", got)
@@ -92,11 +92,11 @@ func TestIdempotencyKey(t *testing.T) {
 	b.ApplyOne(&Serve{Term: 1, ClusterID: "c", Retention: Retention{History: history.Limits{EndMS: 1}}})
 	b.Entry()
 	if r, _ := b.ApplyOne(keyed("k")); r.Code != core.OK || !r.Created {
-		t.Errorf("its certificate forgotten: %+v", r)
+		t.Errorf("its end record forgotten: %+v", r)
 	}
 }
 
-func TestRepeatedGrantAnswersTheSame(t *testing.T) {
+func TestRepeatedGrantHasTheSameResult(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		old  bool // the id is alive before
@@ -192,7 +192,7 @@ func TestNamedRenewalOfAnotherEpoch(t *testing.T) {
 	}
 }
 
-func TestLeaveAndEvictAnswerTheSameAgain(t *testing.T) {
+func TestLeaveAndEvictHaveTheSameResultAgain(t *testing.T) {
 	b := testbed.NewBench(t)
 	epoch := b.Grant("a")
 	left, ev := b.ApplyOne(&Leave{NS: "ns", ID: "a", Epoch: epoch})
@@ -267,7 +267,7 @@ func TestAliveTakesDrainingBack(t *testing.T) {
 	}
 }
 
-func TestBurialIsConditional(t *testing.T) {
+func TestExpirationIsConditional(t *testing.T) {
 	b := testbed.NewBench(t)
 	silent, renewed, left := b.Grant("silent"), b.Grant("renewed"), b.Grant("left")
 	b.Beat(silent, 2)
@@ -286,7 +286,7 @@ func TestBurialIsConditional(t *testing.T) {
 		LastSeq: 2, LastRenewalAgeMS: 10_300, TTL: 10_000, OverdueMS: 300, Missed: 1, LeaderStallMS: 450,
 	}
 	if r.Affected != 1 || *ev.EndRecord != want {
-		t.Errorf("buried %d: %+v", r.Affected, ev.EndRecord)
+		t.Errorf("expired %d: %+v", r.Affected, ev.EndRecord)
 	}
 	if r, ev := b.ApplyOne(x); r.Affected != 0 || ev != nil {
 		t.Errorf("the same again: %+v", r)
@@ -294,7 +294,7 @@ func TestBurialIsConditional(t *testing.T) {
 	b.Check()
 }
 
-func TestServeFoundsOnce(t *testing.T) {
+func TestServeBootstrapsOnce(t *testing.T) {
 	b := testbed.NewBench(t)
 	for _, tt := range []struct {
 		serve Serve

@@ -12,28 +12,28 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// named is a record of an image.
+// named is a record of a state DB.
 type named struct {
 	kind       record.Kind
 	key, value []byte
 }
 
-// mailImage returns an image with messages in every state.
-func imageOfMail(t testing.TB) []named {
+// mailRecords returns the records of a state DB with messages in every state.
+func mailRecords(t testing.TB) []named {
 	b := testbed.NewBench(t)
 	b.Limits(mail.Limits{MaxAttempts: 2})
 	b.SendMany(4)
 	b.Nack(1, 2)
 	b.Nack(2)
 	b.Ack(3)
-	var image []named
-	b.R.Flush(func(kind record.Kind, key, value []byte) { image = append(image, named{kind, key, value}) })
-	return image
+	var records []named
+	b.R.Flush(func(kind record.Kind, key, value []byte) { records = append(records, named{kind, key, value}) })
+	return records
 }
 
-func loadAll(image []named) error {
+func loadAll(records []named) error {
 	r := NewReplica("n1")
-	for _, rec := range image {
+	for _, rec := range records {
 		if err := r.Load(rec.kind, rec.key, rec.value); err != nil {
 			return err
 		}
@@ -41,16 +41,16 @@ func loadAll(image []named) error {
 	return r.Loaded()
 }
 
-// An image in which a record of a mailbox or a message is missing or there twice is
+// A state DB in which a record of a mailbox or a message is missing or there twice is
 // refused.
 func TestIncompleteMailIsRefused(t *testing.T) {
-	image := imageOfMail(t)
-	if err := loadAll(image); err != nil {
+	records := mailRecords(t)
+	if err := loadAll(records); err != nil {
 		t.Fatal(err)
 	}
 	tried := make(map[record.Kind]bool)
-	for i, rec := range image {
-		without := append(append([]named(nil), image[:i]...), image[i+1:]...)
+	for i, rec := range records {
+		without := append(append([]named(nil), records[:i]...), records[i+1:]...)
 		ended := rec.kind == record.KindMessage && rec.value[1+16] > byte(mail.MessageDead) // an ended message leaves no trace elsewhere
 		if err := loadAll(without); !errors.Is(err, record.ErrInconsistent) && rec.kind >= record.KindMailbox && !ended {
 			t.Errorf("without a record of kind %d: %v", rec.kind, err)
@@ -59,7 +59,7 @@ func TestIncompleteMailIsRefused(t *testing.T) {
 			twice := rec
 			twice.key = bytes.Clone(rec.key)
 			twice.key[15] += 100
-			if err := loadAll(append(image[:len(image):len(image)], twice)); !errors.Is(err, record.ErrInconsistent) {
+			if err := loadAll(append(records[:len(records):len(records)], twice)); !errors.Is(err, record.ErrInconsistent) {
 				t.Errorf("with a message twice: %v", err)
 			}
 		}
@@ -72,12 +72,12 @@ func TestIncompleteMailIsRefused(t *testing.T) {
 	}
 }
 
-// FuzzLoadMail adds arbitrary records of mailboxes and messages to a valid image. Either
+// FuzzLoadMail adds arbitrary records of mailboxes and messages to a valid state DB. Either
 // the load fails, or the state can be used.
 func FuzzLoadMail(f *testing.F) {
-	image := imageOfMail(f)
+	records := mailRecords(f)
 	sorted := make(map[record.Kind]named)
-	for _, rec := range image {
+	for _, rec := range records {
 		sorted[rec.kind] = rec
 	}
 	box, m, floor := sorted[record.KindMailbox], sorted[record.KindMessage], []byte{record.Version, 3}

@@ -14,8 +14,8 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// leaseImage is a flushed state of n leases, and packed renewals of them.
-func leaseImage(t *testing.T, n int) (d *testbed.Disk, renewals []byte) {
+// leaseStateDB is a flushed state of n leases, and packed renewals of them.
+func leaseStateDB(t *testing.T, n int) (d *testbed.Disk, renewals []byte) {
 	t.Helper()
 	b := testbed.NewBench(t)
 	for i := range n {
@@ -33,12 +33,12 @@ func leaseName(epoch uint64) string {
 // TestLoadRefusesLeases: a load refuses two leases of an id, a lease of epoch 0, and a
 // lease after the packed renewals.
 func TestLoadRefusesLeases(t *testing.T) {
-	d, renewals := leaseImage(t, 3)
+	d, renewals := leaseStateDB(t, 3)
 	if _, err := d.Load(); err != nil {
 		t.Fatal(err)
 	}
 	for what, name := range map[string]string{"an id twice": leaseName(9), "epoch 0": leaseName(0)} {
-		again, _ := leaseImage(t, 3)
+		again, _ := leaseStateDB(t, 3)
 		again.Records[name] = again.Records[leaseName(2)]
 		if _, err := again.Load(); !errors.Is(err, record.ErrInconsistent) {
 			t.Errorf("%s: %v, want %v", what, err, record.ErrInconsistent)
@@ -64,7 +64,7 @@ func TestLoadRefusesLeases(t *testing.T) {
 }
 
 // Every state can be restarted by an entry with a lower or a higher index than its own.
-// It is consistent then, its image has the same state, and it continues like any other.
+// It is consistent then, its state DB has the same state, and it continues like any other.
 func TestAnyStateRestarts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		d := &testbed.Disk{Records: make(map[string][]byte)}

@@ -80,7 +80,7 @@ func (h *modelHistory) dropped() uint64 {
 	return h.events[h.gone-1].Revision
 }
 
-// compare compares all questions about the past with the model.
+// compare compares all queries about the past with the model.
 func (h *modelHistory) compare(t *rapid.T, s *Replica) {
 	h.compareEvents(t, s)
 	h.compareHistory(t, s)
@@ -161,7 +161,7 @@ func (h *modelHistory) compareList(t *rapid.T, s *Replica) {
 func show(events []history.Event) (all string) {
 	for i := range events {
 		ev := &events[i]
-		all += fmt.Sprintf("\n%+v\n  lease %+v\n  before %+v\n  certificate %+v", *ev, ev.Lease, ev.Before, ev.EndRecord)
+		all += fmt.Sprintf("\n%+v\n  lease %+v\n  before %+v\n  end record %+v", *ev, ev.Lease, ev.Before, ev.EndRecord)
 	}
 	return all
 }

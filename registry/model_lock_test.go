@@ -47,7 +47,7 @@ func (m *model) lock(who core.Identity, limit uint32) (holders, waiters, blocked
 	return holders, waiters, blocked, len(holders)+len(blocked) < min(capacity, int(limit))
 }
 
-func (m *model) contend(c *Contend) answer {
+func (m *model) contend(c *Contend) response {
 	if m.rules < core.LockRules {
 		return m.say(core.RulesTooOld)
 	}

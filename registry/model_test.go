@@ -19,7 +19,7 @@ import (
 )
 
 // model is a simple registry without regard for memory and speed. It has a map of leases
-// and a list of all certificates, and answers with the codes of the HTTP API
+// and a list of all end records, and responds with the codes of the HTTP API
 // (docs/reference/http.md).
 type model struct {
 	term, revision uint64
@@ -52,22 +52,22 @@ type modelEnd struct {
 	revision uint64
 }
 
-// answer is the model's result of one command.
-type answer struct {
+// response is the model's result of one command.
+type response struct {
 	code            core.Code
 	revision        uint64
 	epoch           uint64 // of the lease in the result
 	current         uint64
 	seq             uint64
-	ended           uint64 // epoch of the certificate in the result
-	buried          int
+	ended           uint64 // epoch of the end record in the result
+	expired         int
 	beats           []BeatResult
 	replaced        uint64
 	event           history.EventType
 	created, silent bool
 }
 
-func (m *model) apply(c Command) answer {
+func (m *model) apply(c Command) response {
 	switch c := c.(type) {
 	case *Grant:
 		return m.grant(c)
@@ -108,12 +108,12 @@ func (m *model) apply(c Command) answer {
 	return m.say(core.OK)
 }
 
-func (m *model) say(code core.Code) answer {
-	return answer{code: code, revision: m.revision, silent: true}
+func (m *model) say(code core.Code) response {
+	return response{code: code, revision: m.revision, silent: true}
 }
 
-func (m *model) event(kind history.EventType, epoch uint64) answer {
-	return answer{code: core.OK, revision: m.revision, event: kind, epoch: epoch}
+func (m *model) event(kind history.EventType, epoch uint64) response {
+	return response{code: core.OK, revision: m.revision, event: kind, epoch: epoch}
 }
 
 // next begins a new revision.
@@ -131,7 +131,7 @@ func (m *model) present() map[core.Identity]lease.Lease {
 	return live
 }
 
-func (m *model) grant(c *Grant) answer {
+func (m *model) grant(c *Grant) response {
 	who := core.Identity{NS: c.NS, ID: c.ID}
 	l := m.leases[who]
 	if c.Key != "" {
@@ -171,8 +171,8 @@ func (m *model) end(l *modelLease, cause lease.Cause) {
 	delete(m.leases, core.Identity{NS: l.NS, ID: l.ID})
 }
 
-// gone returns the answer for an epoch that is not live.
-func (m *model) gone(who core.Identity, epoch uint64) answer {
+// gone returns the response for an epoch that is not live.
+func (m *model) gone(who core.Identity, epoch uint64) response {
 	if l := m.leases[who]; l != nil && l.Epoch > epoch {
 		a := m.say(core.Superseded)
 		a.current = l.Epoch
@@ -231,7 +231,7 @@ func (l *modelLease) beat(seq uint64, wall int64) BeatResult {
 	return b
 }
 
-func (m *model) renewNamed(c *RenewNamed) answer {
+func (m *model) renewNamed(c *RenewNamed) response {
 	who := core.Identity{NS: c.NS, ID: c.ID}
 	l := m.leases[who]
 	if l == nil || l.Epoch != c.Epoch {
@@ -247,7 +247,7 @@ func (m *model) renewNamed(c *RenewNamed) answer {
 }
 
 // release gives a held lease its former state if its beat was accepted.
-func (m *model) release(a *answer, l *modelLease, b BeatResult) {
+func (m *model) release(a *response, l *modelLease, b BeatResult) {
 	if b.Code == core.OK && l.State == lease.Held {
 		m.next()
 		l.State, l.Resumes, l.HeldReason, l.Revision = l.Resumes, 0, "", m.revision
@@ -255,7 +255,7 @@ func (m *model) release(a *answer, l *modelLease, b BeatResult) {
 	}
 }
 
-func (m *model) patch(c *Patch) answer {
+func (m *model) patch(c *Patch) response {
 	who := core.Identity{NS: c.NS, ID: c.ID}
 	l := m.leases[who]
 	if l == nil || l.Epoch != c.Epoch {
@@ -298,7 +298,7 @@ func (m *model) patch(c *Patch) answer {
 	return m.event(kind, l.Epoch)
 }
 
-func (m *model) leave(c *Leave) answer {
+func (m *model) leave(c *Leave) response {
 	who := core.Identity{NS: c.NS, ID: c.ID}
 	if l := m.leases[who]; l != nil && l.Epoch == c.Epoch {
 		return m.finish(l, lease.CauseLeft, history.EventLeft)
@@ -316,7 +316,7 @@ func (m *model) leave(c *Leave) answer {
 	return m.gone(who, c.Epoch)
 }
 
-func (m *model) finish(l *modelLease, cause lease.Cause, kind history.EventType) answer {
+func (m *model) finish(l *modelLease, cause lease.Cause, kind history.EventType) response {
 	m.next()
 	m.end(l, cause)
 	a := m.event(kind, 0)
@@ -324,13 +324,13 @@ func (m *model) finish(l *modelLease, cause lease.Cause, kind history.EventType)
 	return a
 }
 
-func (m *model) repeat(e modelEnd) answer {
+func (m *model) repeat(e modelEnd) response {
 	a := m.say(core.OK)
 	a.revision, a.ended = e.revision, e.Epoch
 	return a
 }
 
-func (m *model) evict(c *Evict) answer {
+func (m *model) evict(c *Evict) response {
 	who := core.Identity{NS: c.NS, ID: c.ID}
 	if l := m.leases[who]; l != nil {
 		return m.finish(l, lease.CauseEvicted, history.EventEvicted)
@@ -345,24 +345,24 @@ func (m *model) evict(c *Evict) answer {
 	return m.say(core.NotFound)
 }
 
-func (m *model) expire(c *Expire) answer {
+func (m *model) expire(c *Expire) response {
 	if c.Term != m.term {
 		return m.say(core.WrongTerm)
 	}
-	buried := 0
+	expired := 0
 	for _, b := range c.Expirations {
 		if l := m.byEpoch(b.Epoch); l != nil && l.Seq == b.Seq {
 			m.next()
 			m.end(l, lease.CauseExpired)
-			buried++
+			expired++
 		}
 	}
 	a := m.say(core.OK)
-	a.buried, a.silent = buried, buried == 0
+	a.expired, a.silent = expired, expired == 0
 	return a
 }
 
-// listed answers a query without an index, from all current or former leases.
+// listed responds to a query without an index, from all current or former leases.
 func listed(live map[core.Identity]lease.Lease, q query.Query) []lease.Lease {
 	var found []lease.Lease
 	for _, who := range slices.SortedFunc(maps.Keys(live), func(a, b core.Identity) int { return strings.Compare(a.ID, b.ID) }) {
@@ -415,10 +415,10 @@ func TestStateIsTheModel(t *testing.T) {
 	})
 }
 
-func compare(t *rapid.T, out Outcome, want answer) {
+func compare(t *rapid.T, out Outcome, want response) {
 	r := out.Results[0]
-	got := answer{
-		code: r.Code, revision: r.Revision, current: r.CurrentEpoch, seq: r.CurrentSeq, buried: r.Affected,
+	got := response{
+		code: r.Code, revision: r.Revision, current: r.CurrentEpoch, seq: r.CurrentSeq, expired: r.Affected,
 		replaced: r.ReplacedEpoch, created: r.Created, silent: len(out.Events) == 0,
 	}
 	if r.Lease != nil {
@@ -468,7 +468,7 @@ func compareLeases(t *rapid.T, s *Replica, m *model) {
 	for _, e := range m.ended {
 		c, ok := s.History().EndRecordOf(e.Epoch)
 		if !ok || c.Cause != e.cause || c.Revision != e.revision || c.LastSeq != e.Seq || c.Missed != e.Missed || c.Service != e.Spec.Service {
-			t.Fatalf("certificate of %d is %+v, want %+v", e.Epoch, c, e)
+			t.Fatalf("end record of %d is %+v, want %+v", e.Epoch, c, e)
 		}
 	}
 }
@@ -518,7 +518,7 @@ func (m *model) held(scope testbed.ServiceName) (count int) {
 	return count
 }
 
-func (m *model) hold(c *Hold) answer {
+func (m *model) hold(c *Hold) response {
 	if c.Term != m.term {
 		return m.say(core.WrongTerm)
 	}
@@ -540,15 +540,15 @@ func (m *model) hold(c *Hold) answer {
 		l.State, l.Resumes, l.HeldReason, l.Revision = lease.Held, l.State, h.reason, m.revision
 	}
 	a := m.say(core.OK)
-	a.buried, a.silent = held, held == 0
+	a.expired, a.silent = held, held == 0
 	return a
 }
 
-func (m *model) endHolds(c *Release) answer {
+func (m *model) endHolds(c *Release) response {
 	scope := testbed.ServiceName{c.NS, c.Service}
 	a := m.say(core.OK)
-	a.buried = m.held(scope)
-	if h := m.holds[testbed.ServiceName{NS: c.NS}]; h != nil && m.holds[scope] == nil && a.buried > 0 {
+	a.expired = m.held(scope)
+	if h := m.holds[testbed.ServiceName{NS: c.NS}]; h != nil && m.holds[scope] == nil && a.expired > 0 {
 		m.holds[scope] = new(*h)
 	}
 	for name, h := range m.holds {

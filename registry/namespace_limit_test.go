@@ -44,7 +44,7 @@ func wantKeys(b *testbed.Bench, want string) {
 		b.T.Fatalf("the keys are %q, want %q", got, want)
 	}
 	if loaded, err := b.Saved().Load(); err != nil || loaded.Digest() != b.R.Digest() {
-		b.T.Fatalf("the image has another digest: %v", err)
+		b.T.Fatalf("the state DB has another digest: %v", err)
 	}
 }
 

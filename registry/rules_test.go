@@ -46,7 +46,7 @@ func TestANewClusterBeginsBeyondEarlierOnes(t *testing.T) {
 		t.Error("a position of an earlier cluster is taken for one of this")
 	}
 	if _, kept := b.R.Query().ListAt(query.Query{NS: "ns", Limit: 9}, 8); kept {
-		t.Error("a list as of a revision of an earlier cluster is answered")
+		t.Error("a list as of a revision of an earlier cluster gets a response")
 	}
 	if page, kept := b.R.Query().ListAt(query.Query{NS: "ns", Limit: 9}, 0); !kept || len(page.Leases) != 0 {
 		t.Errorf("as of the beginning: %d leases, kept %v", len(page.Leases), kept)
@@ -119,7 +119,7 @@ func TestTimeComesBackFromAWrongClock(t *testing.T) {
 	b.Check() // no step back is counted in an empty log
 }
 
-func TestACertificateSaysWhenTheLeaseWasRenewed(t *testing.T) {
+func TestAnEndRecordSaysWhenTheLeaseWasRenewed(t *testing.T) {
 	b := testbed.NewBenchAt(t, &SetRules{Level: 1})
 	epoch := b.Grant("a")
 	b.Beat(epoch, 1)
@@ -133,7 +133,7 @@ func TestACertificateSaysWhenTheLeaseWasRenewed(t *testing.T) {
 }
 
 // An Ack up to an offset does not end nacked messages, which are delivered again.
-func TestAnAckUpToSparesWhatWasGivenBack(t *testing.T) {
+func TestAnAckUpToSparesWhatWasReleased(t *testing.T) {
 	b := testbed.NewBenchAt(t, &SetRules{Level: 1})
 	for i := range 3 {
 		b.Send(testbed.NewSend(i))
@@ -145,7 +145,7 @@ func TestAnAckUpToSparesWhatWasGivenBack(t *testing.T) {
 	}
 	b.PassTime(time.Second)
 	if p := b.R.Mail().Messages("ns", "m", last, 10, b.ClusterMS()); len(p.Messages) != 1 || p.Messages[0].ID != testbed.MessageID(1) {
-		t.Errorf("what was given back does not come again: %+v", p)
+		t.Errorf("what was released does not come again: %+v", p)
 	}
 	if r, _ := b.ApplyOne(&Ack{NS: "ns", ID: "m", Messages: []mail.MessageID{testbed.MessageID(1)}}); r.Mail.Acked != 1 {
 		t.Errorf("by its id: %+v", r.Mail)

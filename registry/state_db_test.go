@@ -19,7 +19,7 @@ import (
 
 // A node that is killed at any moment and started again reaches the same state at the
 // same index, whatever was flushed and whenever renewals were packed.
-func TestImageAndLogMakeTheSameState(t *testing.T) {
+func TestStateDBAndLogMakeTheSameState(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		d := &testbed.Disk{Records: make(map[string][]byte)}
 		r := NewReplica("n1")
@@ -92,9 +92,9 @@ func TestFlushHandsOutOnlyWhatChanged(t *testing.T) {
 var slot = regexp.MustCompile(`"Slot":\d+`)
 
 // applyToTwins applies one random log to two replicas. One of them is flushed at random points,
-// and sometimes loaded again from its image and the log. Both must have the same outcomes
-// and states after every entry. A replica that was loaded from an image must make the
-// same image again.
+// and sometimes loaded again from its state DB and the log. Both must have the same outcomes
+// and states after every entry. A replica that was loaded from a state DB must make the
+// same state DB again.
 func applyToTwins(t *rapid.T) {
 	straight, again := NewReplica("n1"), NewReplica("n1")
 	d := &testbed.Disk{Records: make(map[string][]byte)}
@@ -154,9 +154,9 @@ func maybeReload(d *testbed.Disk, t *rapid.T, r *Replica) *Replica {
 }
 
 // inverse says whether a snapshot and its restoration are: a replica that is made
-// of the whole image makes that image again.
+// of the whole state DB makes that state DB again.
 func inverse(d *testbed.Disk, r *Replica) error {
-	whole := imageOf(r)
+	whole := stateDBOf(r)
 	made, err := whole.Load()
 	if err != nil {
 		return err
@@ -174,8 +174,8 @@ func inverse(d *testbed.Disk, r *Replica) error {
 	return nil
 }
 
-// imageOf returns the complete image of a replica.
-func imageOf(r *Replica) *testbed.Disk {
+// stateDBOf returns the complete state DB of a replica.
+func stateDBOf(r *Replica) *testbed.Disk {
 	d := &testbed.Disk{Records: make(map[string][]byte)}
 	d.Flush(r.State)
 	d.Renewals = r.Renewals()

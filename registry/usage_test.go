@@ -176,7 +176,7 @@ func TestBudgetLimitsTrimInStepsAndSurviveALoad(t *testing.T) {
 	}
 	u := b.R.Usage()
 	if ends := u.Ends[plainEnds].Weight; entries != 3 || u.LastSeen.Count != 10 || ends > 50_000 || ends < 49_000 {
-		t.Errorf("after %d entries: got %d sightings and %d bytes of end records, want 3 entries, 10 and 50,000", entries, u.LastSeen.Count, ends)
+		t.Errorf("after %d entries: got %d last-seen records and %d bytes of end records, want 3 entries, 10 and 50,000", entries, u.LastSeen.Count, ends)
 	}
 
 	digest := b.R.Digest()

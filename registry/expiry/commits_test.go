@@ -52,7 +52,7 @@ func TestStallsBeforeARenewalAreNotReported(t *testing.T) {
 			hold(c, "a", 10_000)
 		}
 		runFor(c, expiry.TickEvery)
-		obstructFor(c, expiry.TickEvery)
+		stallCommitsFor(c, expiry.TickEvery)
 	}
 	if _, x := runUntilDue(c, time.Minute); x.StallMS != 2000 {
 		t.Errorf("StallMS is %d after 100 stalls of 20 ms", x.StallMS)

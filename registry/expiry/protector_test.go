@@ -34,7 +34,7 @@ func TestContendersAreNeverHeld(t *testing.T) {
 }
 
 // fleet is a replica with many leases of service web in namespace ns, which have a TTL of
-// 1 s. It renews them, and applies the decisions of the judge at once.
+// 1 s. It renews them, and applies the decisions of the tracker at once.
 type fleet struct {
 	*testbed.TickingBench
 	others []*Replica // that apply the same log
@@ -43,11 +43,11 @@ type fleet struct {
 	silent []bool
 	limit  int
 	last   time.Duration // of the last entry
-	seen   []sighting
+	seen   []seenEvent
 }
 
-// sighting is one event, and when it was applied.
-type sighting struct {
+// seenEvent is one event, and when it was applied.
+type seenEvent struct {
 	at    time.Duration
 	kind  history.EventType
 	epoch uint64
@@ -85,12 +85,12 @@ func (f *fleet) apply(commands ...Command) Outcome {
 	}
 	out := f.R.Apply(f.At, &e, f.Mono)
 	for _, ev := range out.Events {
-		f.seen = append(f.seen, sighting{f.Mono, ev.Type, ev.Epoch})
+		f.seen = append(f.seen, seenEvent{f.Mono, ev.Type, ev.Epoch})
 	}
 	return out
 }
 
-// decide lets one tick pass and returns the judge's decisions. Every 300 ms all leases
+// decide lets one tick pass and returns the tracker's decisions. Every 300 ms all leases
 // that are not silent are renewed.
 func (f *fleet) decide() (decisions []Command) {
 	if f.Mono%(300*ms) == 0 {
@@ -101,7 +101,7 @@ func (f *fleet) decide() (decisions []Command) {
 		r.Expiry().Tick(f.Mono)
 	}
 	f.R.Expiry().Tick(f.Mono)
-	x, holds := testbed.Judge(f.R, f.Mono, f.limit, nil)
+	x, holds := testbed.Decide(f.R, f.Mono, f.limit, nil)
 	if x != nil {
 		decisions = append(decisions, x)
 	}
@@ -118,7 +118,7 @@ func (f *fleet) decide() (decisions []Command) {
 	return decisions
 }
 
-// runFor lets time pass, and applies the decisions of the judge.
+// runFor lets time pass, and applies the decisions of the tracker.
 func (f *fleet) runFor(d time.Duration) {
 	f.T.Helper()
 	for end := f.Mono + d; f.Mono < end; {
@@ -134,7 +134,7 @@ func (f *fleet) runFor(d time.Duration) {
 	}
 }
 
-// nextDecision lets time pass until the judge decides something, and returns the decisions.
+// nextDecision lets time pass until the tracker decides something, and returns the decisions.
 func (f *fleet) nextDecision() []Command {
 	f.T.Helper()
 	for limit := f.Mono + 5*time.Second; f.Mono < limit; {
@@ -174,20 +174,20 @@ func (f *fleet) countEvents(kind history.EventType) (n int) {
 	return n
 }
 
-// checkCounts compares how many were held, buried and released so far.
-func (f *fleet) checkCounts(held, buried, released int) {
+// checkCounts compares how many were held, expired and released so far.
+func (f *fleet) checkCounts(held, expired, released int) {
 	f.T.Helper()
-	if h, b, r := f.countEvents(history.EventHeld), f.countEvents(history.EventExpired), f.countEvents(history.EventReleased); h != held || b != buried || r != released {
-		f.T.Fatalf("at %v: %d held, %d buried, %d released, want %d, %d, %d (%+v)", f.Mono, h, b, r, held, buried, released, f.R.Leases().Holds(f.ClusterMS()))
+	if h, b, r := f.countEvents(history.EventHeld), f.countEvents(history.EventExpired), f.countEvents(history.EventReleased); h != held || b != expired || r != released {
+		f.T.Fatalf("at %v: %d held, %d expired, %d released, want %d, %d, %d (%+v)", f.Mono, h, b, r, held, expired, released, f.R.Leases().Holds(f.ClusterMS()))
 	}
 }
 
-func TestGuardHoldsBeyondTheThreshold(t *testing.T) {
+func TestProtectorHoldsBeyondTheThreshold(t *testing.T) {
 	for _, tt := range []struct {
-		name         string
-		n, silent    int
-		rules        []expiry.Protection
-		held, buried int
+		name          string
+		n, silent     int
+		rules         []expiry.Protection
+		held, expired int
 	}{
 		{"no rule", 100, 100, nil, 0, 100},
 		{"a rule of others", 100, 100, []expiry.Protection{{NS: "ns", Service: "db", Threshold: 0.1, MinPopulation: 1, MaxHold: time.Hour, Window: time.Minute}}, 0, 100},
@@ -196,21 +196,21 @@ func TestGuardHoldsBeyondTheThreshold(t *testing.T) {
 		{"all", 100, 100, []expiry.Protection{third}, 100, 0},
 		{"a small population", 19, 19, []expiry.Protection{third}, 0, 19},
 		{"of the whole namespace", 100, 50, []expiry.Protection{{NS: "ns", Threshold: 0.3, MinPopulation: 20, MaxHold: 2 * time.Second, Window: time.Minute}}, 50, 0},
-		{"more than one decision may bury", 1000, 600, []expiry.Protection{third}, 600, 0},
+		{"more than one decision may expire", 1000, 600, []expiry.Protection{third}, 600, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFleet(t, tt.n, tt.rules...)
 			f.setSilent(0, tt.silent, true)
 			f.runFor(2 * time.Second)
-			f.checkCounts(tt.held, tt.buried, 0)
+			f.checkCounts(tt.held, tt.expired, 0)
 		})
 	}
 }
 
-func TestGuardThatNeverTripsChangesNothing(t *testing.T) {
+func TestProtectorThatNeverTripsChangesNothing(t *testing.T) {
 	careful := third
 	careful.MinPopulation = 1000
-	var seen [][]sighting
+	var seen [][]seenEvent
 	for _, rules := range [][]expiry.Protection{nil, {careful}} {
 		f := newFleet(t, 100, rules...)
 		for i := range 100 {
@@ -222,27 +222,27 @@ func TestGuardThatNeverTripsChangesNothing(t *testing.T) {
 		seen = append(seen, f.seen)
 	}
 	if !reflect.DeepEqual(seen[0], seen[1]) {
-		t.Error("a guard that never trips delays burials")
+		t.Error("a protector that never trips delays expirations")
 	}
 }
 
-func TestGuardBuriesAsManyAsTheThresholdThenHolds(t *testing.T) {
+func TestProtectorExpiresAsManyAsTheThresholdThenHolds(t *testing.T) {
 	f := newFleet(t, 100, third)
 	for i := range 40 {
 		f.silent[i] = true
 		f.runFor(300 * ms) // one after the other falls silent
 	}
 	f.runFor(time.Second)
-	if buried := f.countEvents(history.EventExpired); buried < 30 {
-		t.Fatalf("%d buried", buried)
+	if expired := f.countEvents(history.EventExpired); expired < 30 {
+		t.Fatalf("%d expired", expired)
 	}
-	first := slices.IndexFunc(f.seen, func(s sighting) bool { return s.kind == history.EventHeld })
-	if before := len(slices.DeleteFunc(slices.Clone(f.seen[:first]), func(s sighting) bool { return s.kind != history.EventExpired })); before != 30 {
-		t.Errorf("%d buried before the first was held", before)
+	first := slices.IndexFunc(f.seen, func(s seenEvent) bool { return s.kind == history.EventHeld })
+	if before := len(slices.DeleteFunc(slices.Clone(f.seen[:first]), func(s seenEvent) bool { return s.kind != history.EventExpired })); before != 30 {
+		t.Errorf("%d expired before the first was held", before)
 	}
 }
 
-func TestGuardForgetsWhoExpiredLongAgo(t *testing.T) {
+func TestProtectorForgetsWhoExpiredLongAgo(t *testing.T) {
 	brief := third
 	brief.Window = 5 * time.Second
 	f := newFleet(t, 100, brief)
@@ -283,7 +283,7 @@ func TestHoldEndsAfterItsLongest(t *testing.T) {
 	f.checkCounts(40, 0, 0)
 	f.runFor(expiry.RepeatMS*ms + slack)
 	f.checkCounts(40, 40, 0)
-	// It rests: for two windows all are buried, though more than 30 % are silent.
+	// It rests: for two windows all expire, though more than 30 % are silent.
 	f.setSilent(40, 60, true)
 	f.runFor(2 * time.Second)
 	f.checkCounts(40, 60, 0)
@@ -293,7 +293,7 @@ func TestHoldEndsAfterItsLongest(t *testing.T) {
 	f.checkCounts(60, 60, 0)
 }
 
-func TestHeldAreBuriedAtTheRate(t *testing.T) {
+func TestHeldLeasesExpireAtTheRate(t *testing.T) {
 	slow := third
 	slow.Rate, slow.MaxHold = 5, time.Minute
 	f := newFleet(t, 100, slow)
@@ -306,7 +306,7 @@ func TestHeldAreBuriedAtTheRate(t *testing.T) {
 	for second := 1; second <= 4; second++ {
 		f.runFor(time.Second)
 		if n := f.countEvents(history.EventExpired); n-1 < 5*(second-1) || n-1 > 5*(second+1) {
-			t.Errorf("%d buried after %d s at 5 a second", n-1, second)
+			t.Errorf("%d expired after %d s at 5 a second", n-1, second)
 		}
 	}
 }
@@ -322,7 +322,7 @@ func TestNobodyWhoLeavesIsHeldBack(t *testing.T) {
 	f.runFor(100 * ms)
 }
 
-func TestAReleasedHoldBuriesAsUsual(t *testing.T) {
+func TestLeasesOfAReleasedHoldExpireAsUsual(t *testing.T) {
 	long := third
 	long.MaxHold = time.Hour
 	f := newFleet(t, 100, long)
@@ -373,7 +373,7 @@ func TestHoldOutlivesItsLeader(t *testing.T) {
 	f.checkCounts(40, 40, 0)
 }
 
-// A leader without rules buries held leases like others.
+// A leader without rules expires held leases like others.
 func TestNoRuleNoHold(t *testing.T) {
 	long := third
 	long.MaxHold = time.Hour
@@ -386,9 +386,9 @@ func TestNoRuleNoHold(t *testing.T) {
 	f.checkCounts(40, 40, 0)
 }
 
-// While a decision is not applied, the judge decides about no other protected lease. A
+// While a decision is not applied, the tracker decides about no other protected lease. A
 // decision that got lost is made again.
-func TestGuardWaitsForItsDecision(t *testing.T) {
+func TestProtectorWaitsForItsDecision(t *testing.T) {
 	f := newFleet(t, 100, third)
 	f.setSilent(0, 20, true)
 	f.runFor(320 * ms)

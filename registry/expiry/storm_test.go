@@ -13,8 +13,8 @@ import (
 	"github.com/rollcall/rollcall/registry/tables"
 )
 
-// crowdBench is a leader whose wall clock runs with its lease clock. It expires what is due, and notes when.
-type crowdBench struct {
+// stormBench is a leader whose wall clock runs with its lease clock. It expires what is due, and notes when.
+type stormBench struct {
 	*testbed.TickingBench
 	epochs  map[string]uint64
 	seqs    map[string]uint64
@@ -22,8 +22,8 @@ type crowdBench struct {
 	began   time.Duration            // the times of a script count from here
 }
 
-func newCrowdBench(t *testing.T) *crowdBench {
-	c := &crowdBench{
+func newStormBench(t *testing.T) *stormBench {
+	c := &stormBench{
 		TickingBench: testbed.NewTickingBench(t),
 		epochs:       map[string]uint64{},
 		seqs:         map[string]uint64{},
@@ -33,7 +33,7 @@ func newCrowdBench(t *testing.T) *crowdBench {
 	return c
 }
 
-func (c *crowdBench) do(command Command) Result {
+func (c *stormBench) do(command Command) Result {
 	c.T.Helper()
 	c.Wall = 1_000_000 + c.Mono.Milliseconds()
 	result := c.Entry(command).Results[0]
@@ -43,23 +43,23 @@ func (c *crowdBench) do(command Command) Result {
 	return result
 }
 
-func (c *crowdBench) add(id string, ttl time.Duration, spec lease.Spec) {
+func (c *stormBench) add(id string, ttl time.Duration, spec lease.Spec) {
 	c.T.Helper()
 	c.epochs[id] = c.do(&Grant{NS: "ns", ID: id, TTL: uint32(ttl.Milliseconds()), Spec: spec}).Lease.Epoch
 }
 
 // addPeople registers the devices p0, p1 and so on, each with an owner of its own.
-func (c *crowdBench) addPeople(count int, ttl time.Duration) {
+func (c *stormBench) addPeople(count int, ttl time.Duration) {
 	for i := range count {
 		c.add(fmt.Sprint("p", i), ttl, lease.Spec{Owner: fmt.Sprint("owner", i)})
 	}
 }
 
-func (c *crowdBench) childOf(id string) lease.Parent {
+func (c *stormBench) childOf(id string) lease.Parent {
 	return lease.Parent{ID: id, Epoch: c.epochs[id]}
 }
 
-func (c *crowdBench) renew(ids ...string) {
+func (c *stormBench) renew(ids ...string) {
 	c.T.Helper()
 	for _, id := range ids {
 		c.seqs[id]++
@@ -71,7 +71,7 @@ func (c *crowdBench) renew(ids ...string) {
 }
 
 // runTo ticks until a time of the script.
-func (c *crowdBench) runTo(at time.Duration) {
+func (c *stormBench) runTo(at time.Duration) {
 	for c.Mono < c.began+at {
 		due := c.Tick()
 		if due == nil {
@@ -85,20 +85,20 @@ func (c *crowdBench) runTo(at time.Duration) {
 }
 
 // changeLeader begins a new term, and starts the script's time anew.
-func (c *crowdBench) changeLeader() {
+func (c *stormBench) changeLeader() {
 	c.At.Term++
 	c.Serve()
 	c.began = c.Mono
 }
 
 // loseFollower starts the script's time anew, too.
-func (c *crowdBench) loseFollower() {
+func (c *stormBench) loseFollower() {
 	c.R.Expiry().ObserveCommits(c.Mono, expiry.Uncommitted{LostFollower: true})
 	c.began = c.Mono
 }
 
 // trickle renews p0, p1 and so on once: the first at a time, and each further one a gap later.
-func (c *crowdBench) trickle(count int, first, gap time.Duration) {
+func (c *stormBench) trickle(count int, first, gap time.Duration) {
 	c.T.Helper()
 	for i := range count {
 		c.runTo(first + time.Duration(i)*gap)
@@ -106,7 +106,7 @@ func (c *crowdBench) trickle(count int, first, gap time.Duration) {
 	}
 }
 
-func (c *crowdBench) checkExpiry(id string, want time.Duration) {
+func (c *stormBench) checkExpiry(id string, want time.Duration) {
 	c.T.Helper()
 	c.runTo(want + slack)
 
@@ -117,19 +117,19 @@ func (c *crowdBench) checkExpiry(id string, want time.Duration) {
 }
 
 const (
-	crowdTTL = 10 * time.Second
-	onTime   = crowdTTL + 100*ms // when a silent lease expires without a crowd
+	stormTTL = 10 * time.Second
+	onTime   = stormTTL + 100*ms // when a silent lease expires without a storm
 )
 
-func TestDevicesWaitWhileACrowdReturns(t *testing.T) {
-	interruptions := map[string]func(*crowdBench){
-		"new leader":    (*crowdBench).changeLeader,
-		"lost follower": (*crowdBench).loseFollower,
+func TestDevicesWaitDuringAReconnectStorm(t *testing.T) {
+	interruptions := map[string]func(*stormBench){
+		"new leader":    (*stormBench).changeLeader,
+		"lost follower": (*stormBench).loseFollower,
 	}
 	for name, interrupt := range interruptions {
 		t.Run(name, func(t *testing.T) {
-			c := newCrowdBench(t)
-			c.addPeople(31, crowdTTL)
+			c := newStormBench(t)
+			c.addPeople(31, stormTTL)
 			interrupt(c)
 
 			c.trickle(30, time.Second, time.Second)
@@ -141,31 +141,31 @@ func TestDevicesWaitWhileACrowdReturns(t *testing.T) {
 }
 
 func TestDevicesWaitAtLeastOneTTLAfterALateReturn(t *testing.T) {
-	c := newCrowdBench(t)
-	c.addPeople(4, crowdTTL)
+	c := newStormBench(t)
+	c.addPeople(4, stormTTL)
 	c.changeLeader()
 
 	c.trickle(3, 6*time.Second, 0)
 
-	c.checkExpiry("p3", 6*time.Second+crowdTTL)
+	c.checkExpiry("p3", 6*time.Second+stormTTL)
 }
 
-func TestOnlyUndeclaredDevicesWaitForACrowd(t *testing.T) {
-	c := newCrowdBench(t)
-	c.addPeople(20, crowdTTL)
-	c.add("instance", crowdTTL, lease.Spec{Service: "web"})
-	c.add("owned-server", crowdTTL, lease.Spec{Owner: "team", Service: "web", Address: "10.0.0.1"})
-	c.add("declared", crowdTTL, lease.Spec{Owner: "declared"})
-	c.add("job", crowdTTL, lease.Spec{Owner: "ops", Pinged: true})
+func TestOnlyUndeclaredDevicesWaitForAStorm(t *testing.T) {
+	c := newStormBench(t)
+	c.addPeople(20, stormTTL)
+	c.add("instance", stormTTL, lease.Spec{Service: "web"})
+	c.add("owned-server", stormTTL, lease.Spec{Owner: "team", Service: "web", Address: "10.0.0.1"})
+	c.add("declared", stormTTL, lease.Spec{Owner: "declared"})
+	c.add("job", stormTTL, lease.Spec{Owner: "ops", Pinged: true})
 	for _, parent := range []string{"gateway", "laptop", "tab"} {
-		c.add(parent, crowdTTL, lease.Spec{Owner: parent})
+		c.add(parent, stormTTL, lease.Spec{Owner: parent})
 	}
 	c.add("valve", 0, lease.Spec{Parent: c.childOf("gateway")})
 	c.add("preview", 0, lease.Spec{Parent: c.childOf("laptop"), Service: "web", Address: "10.0.0.2"})
 	c.add("seat", 0, lease.Spec{Parent: c.childOf("tab"), Service: "lobby"})
-	c.add("upload", crowdTTL, lease.Spec{Parent: c.childOf("tab")})
+	c.add("upload", stormTTL, lease.Spec{Parent: c.childOf("tab")})
 	c.do(&WriteIncidents{Records: []tables.Record{testbed.Declaring("declared", "{}"), testbed.Declaring("valve", "{}")}})
-	lock := Grant{NS: "ns", ID: "report:tab", TTL: uint32(crowdTTL.Milliseconds()), Spec: lease.Spec{Owner: "tab"}}
+	lock := Grant{NS: "ns", ID: "report:tab", TTL: uint32(stormTTL.Milliseconds()), Spec: lease.Spec{Owner: "tab"}}
 	c.epochs[lock.ID] = c.do(&Contend{Grant: lock, Limit: 1}).Lease.Epoch
 	c.changeLeader()
 
@@ -175,16 +175,16 @@ func TestOnlyUndeclaredDevicesWaitForACrowd(t *testing.T) {
 		c.checkExpiry(id, onTime)
 	}
 	if _, expired := c.expired[c.epochs["job"]]; !expired {
-		t.Error("the job waits for the crowd, want it expired")
+		t.Error("the job waits for the storm, want it expired")
 	}
 	c.checkExpiry("tab", 2*20*time.Second)
 }
 
-func TestCrowdCountsTowardsMassExpiryProtection(t *testing.T) {
-	c := newCrowdBench(t)
+func TestStormCountsTowardsMassExpiryProtection(t *testing.T) {
+	c := newStormBench(t)
 	c.R.Expiry().Protect([]expiry.Protection{{NS: "ns", Threshold: 0.3, MinPopulation: 20, MaxHold: time.Minute, Window: time.Minute}})
-	c.addPeople(20, crowdTTL)
-	c.add("instance", crowdTTL, lease.Spec{Service: "web"})
+	c.addPeople(20, stormTTL)
+	c.add("instance", stormTTL, lease.Spec{Service: "web"})
 	c.changeLeader()
 
 	c.trickle(3, 6*time.Second, 0)
@@ -193,41 +193,41 @@ func TestCrowdCountsTowardsMassExpiryProtection(t *testing.T) {
 	c.Mono += 2 * expiry.TickEvery
 	c.R.Expiry().Tick(c.Mono)
 
-	expiry, holds := testbed.Judge(c.R, c.Mono, 100, c.Waiting)
+	expiry, holds := testbed.Decide(c.R, c.Mono, 100, c.Waiting)
 	if expiry != nil || len(holds) != 1 || len(holds[0].Expirations) != 18 {
 		t.Errorf("got expiry %+v and %d holds, want one hold of the instance and 17 devices", expiry, len(holds))
 	}
 }
 
-func TestNobodyWaitsWithoutACrowd(t *testing.T) {
-	scripts := map[string]func(c *crowdBench){
-		"everybody returns in time": func(c *crowdBench) {
+func TestNobodyWaitsWithoutAStorm(t *testing.T) {
+	scripts := map[string]func(c *stormBench){
+		"everybody returns in time": func(c *stormBench) {
 			c.changeLeader()
-			c.trickle(5, crowdTTL/2-4*expiry.TickEvery, expiry.TickEvery)
+			c.trickle(5, stormTTL/2-4*expiry.TickEvery, expiry.TickEvery)
 		},
-		"two phones are late": func(c *crowdBench) {
+		"two phones are late": func(c *stormBench) {
 			c.changeLeader()
 			c.trickle(2, 8*time.Second, time.Second)
 		},
-		"the tabs of one person are late": func(c *crowdBench) {
+		"the tabs of one person are late": func(c *stormBench) {
 			tabs := []string{"tab1", "tab2", "tab3", "tab4"}
 			for _, id := range tabs {
-				c.add(id, crowdTTL, lease.Spec{Owner: "ann"})
+				c.add(id, stormTTL, lease.Spec{Owner: "ann"})
 			}
 			c.changeLeader()
 			c.runTo(9 * time.Second)
 			c.renew(tabs...)
 		},
-		"instances are late": func(c *crowdBench) {
+		"instances are late": func(c *stormBench) {
 			instances := []string{"web1", "web2", "web3", "web4"}
 			for _, id := range instances {
-				c.add(id, crowdTTL, lease.Spec{Service: "web"})
+				c.add(id, stormTTL, lease.Spec{Service: "web"})
 			}
 			c.changeLeader()
 			c.runTo(9 * time.Second)
 			c.renew(instances...)
 		},
-		"late phones of two terms": func(c *crowdBench) {
+		"late phones of two terms": func(c *stormBench) {
 			c.changeLeader()
 			c.trickle(2, 6*time.Second, 0)
 			c.renew("dead")
@@ -238,9 +238,9 @@ func TestNobodyWaitsWithoutACrowd(t *testing.T) {
 	}
 	for name, script := range scripts {
 		t.Run(name, func(t *testing.T) {
-			c := newCrowdBench(t)
-			c.addPeople(5, crowdTTL)
-			c.add("dead", crowdTTL, lease.Spec{Owner: "gone"})
+			c := newStormBench(t)
+			c.addPeople(5, stormTTL)
+			c.add("dead", stormTTL, lease.Spec{Owner: "gone"})
 
 			script(c)
 
@@ -249,20 +249,20 @@ func TestNobodyWaitsWithoutACrowd(t *testing.T) {
 	}
 }
 
-func TestLateDevicesAreNoCrowdWithoutAnInterruption(t *testing.T) {
-	c := newCrowdBench(t)
+func TestLateDevicesAreNoStormWithoutAnInterruption(t *testing.T) {
+	c := newStormBench(t)
 	c.runTo(time.Second)
 	c.began = c.Mono
-	c.addPeople(6, crowdTTL)
+	c.addPeople(6, stormTTL)
 
 	c.trickle(5, 9*time.Second, 0)
 
 	c.checkExpiry("p5", onTime)
 }
 
-func TestSensorsThatAlwaysReportLateAreNoCrowd(t *testing.T) {
+func TestSensorsThatAlwaysReportLateAreNoStorm(t *testing.T) {
 	const ttl, period = time.Minute, 50 * time.Second
-	c := newCrowdBench(t)
+	c := newStormBench(t)
 	c.addPeople(5, ttl)
 	for round := range 3 {
 		c.trickle(5, time.Duration(round+1)*period, 0)
@@ -275,9 +275,9 @@ func TestSensorsThatAlwaysReportLateAreNoCrowd(t *testing.T) {
 	c.checkExpiry("dead", ttl+100*ms)
 }
 
-func TestCrowdDelaysExpiryForTwoMinutesAtMost(t *testing.T) {
-	c := newCrowdBench(t)
-	c.addPeople(120, crowdTTL)
+func TestStormDelaysExpiryForTwoMinutesAtMost(t *testing.T) {
+	c := newStormBench(t)
+	c.addPeople(120, stormTTL)
 	c.add("slow", 5*time.Minute, lease.Spec{Owner: "slow"})
 	c.changeLeader()
 
@@ -287,12 +287,12 @@ func TestCrowdDelaysExpiryForTwoMinutesAtMost(t *testing.T) {
 	c.checkExpiry("slow", 5*time.Minute+100*ms)
 }
 
-func TestNewLeaderInheritsNoCrowd(t *testing.T) {
-	c := newCrowdBench(t)
+func TestNewLeaderInheritsNoStorm(t *testing.T) {
+	c := newStormBench(t)
 	c.addPeople(3, time.Minute)
 	c.changeLeader()
 	c.trickle(3, 40*time.Second, 0) // devices would wait for another minute
-	c.add("brief", crowdTTL, lease.Spec{Owner: "brief"})
+	c.add("brief", stormTTL, lease.Spec{Owner: "brief"})
 
 	c.changeLeader()
 

@@ -73,10 +73,10 @@ func TestSilentLeaseIsDueAfterItsTTLAndMargin(t *testing.T) {
 		}
 		r, ev := c.ApplyOne(x)
 		if r.Affected != 1 || ev.Type != history.EventExpired || ev.EndRecord.OverdueMS != uint64(late) || ev.EndRecord.Cause != lease.CauseExpired {
-			t.Errorf("burial: %+v, %+v", r, ev)
+			t.Errorf("expiration: %+v, %+v", r, ev)
 		}
 		if c.R.Expiry().CountScheduled() != 0 {
-			t.Error("the buried lease is still in the wheel")
+			t.Error("the expired lease is still in the wheel")
 		}
 	}
 }
@@ -98,7 +98,7 @@ func TestRenewalMovesTheDeadlineAndARepeatedOneDoesNot(t *testing.T) {
 	at, x := runUntilDue(c, time.Second)
 	checkBetween(c, at, 1700*ms, slack)
 	if x.Expirations[0].Seq != 5 {
-		t.Errorf("buried at seq %d", x.Expirations[0].Seq)
+		t.Errorf("expired at seq %d", x.Expirations[0].Seq)
 	}
 	l, _ := c.R.Leases().Get("ns", "a")
 	if got, want := c.R.Expiry().Remaining(l.Slot, c.Mono), int64((1600*ms-at)/ms); got != want {
@@ -125,11 +125,11 @@ func TestDueIsBounded(t *testing.T) {
 		c.R.Expiry().Tick(c.Mono)
 	}
 	for _, want := range []int{3, 3, 1} {
-		if x, _ := testbed.Judge(c.R, c.Mono, 3, nil); x == nil || len(x.Expirations) != want {
+		if x, _ := testbed.Decide(c.R, c.Mono, 3, nil); x == nil || len(x.Expirations) != want {
 			t.Fatalf("due %+v, want %d", x, want)
 		}
 	}
-	if x, _ := testbed.Judge(c.R, c.Mono, 3, nil); x != nil {
+	if x, _ := testbed.Decide(c.R, c.Mono, 3, nil); x != nil {
 		t.Fatalf("due once more: %+v", x)
 	}
 }
@@ -138,7 +138,7 @@ func TestNewLeaderGivesThreeQuarters(t *testing.T) {
 	c := testbed.NewTickingBench(t)
 	c.R.Expiry().Depose()
 	short, long := hold(c, "short", 1000), hold(c, "long", 8000)
-	runFor(c, 3*time.Second) // nobody judges
+	runFor(c, 3*time.Second) // nobody decides
 	c.At.Term = 2
 	c.R.Expiry().Lead(2)
 	runFor(c, 500*ms) // led, but its Serve has not been applied
@@ -195,8 +195,8 @@ func TestStallIsNotBelieved(t *testing.T) {
 	hold(c, "a", 1000)
 	runFor(c, 900*ms)
 	c.Mono += 420*ms - expiry.TickEvery
-	if x, _ := testbed.Judge(c.R, c.Mono, 10, nil); x != nil {
-		t.Fatal("judged before the late tick came")
+	if x, _ := testbed.Decide(c.R, c.Mono, 10, nil); x != nil {
+		t.Fatal("decided before the late tick came")
 	}
 	c.Mono += expiry.TickEvery
 	if stall := c.R.Expiry().Tick(c.Mono); stall != 400*ms {
@@ -210,7 +210,7 @@ func TestStallIsNotBelieved(t *testing.T) {
 	}
 }
 
-func TestNoBurialUntilTicksAreOnTimeAgain(t *testing.T) {
+func TestNoExpiryUntilTicksAreOnTimeAgain(t *testing.T) {
 	c := testbed.NewTickingBench(t)
 	hold(c, "a", 500)
 	runFor(c, 500*ms)
@@ -219,13 +219,13 @@ func TestNoBurialUntilTicksAreOnTimeAgain(t *testing.T) {
 	for range 10 { // late ones, but no stalls
 		c.Mono += 150 * ms
 		stall := c.R.Expiry().Tick(c.Mono)
-		if x, _ := testbed.Judge(c.R, c.Mono, 10, nil); stall != 0 || x != nil {
-			t.Fatal("a judge whose ticks are late judged")
+		if x, _ := testbed.Decide(c.R, c.Mono, 10, nil); stall != 0 || x != nil {
+			t.Fatal("a tracker whose ticks are late decided")
 		}
 	}
 	for range 2 {
 		if x := c.Tick(); x != nil {
-			t.Fatal("judged after too few ticks on time")
+			t.Fatal("decided after too few ticks on time")
 		}
 	}
 	if c.Tick() == nil {
@@ -233,8 +233,8 @@ func TestNoBurialUntilTicksAreOnTimeAgain(t *testing.T) {
 	}
 }
 
-// A process that has too little processor time for punctual ticks still judges.
-func TestJudgeWhoseTicksAreAlwaysLateBuries(t *testing.T) {
+// A process that has too little processor time for punctual ticks still decides.
+func TestTrackerWhoseTicksAreAlwaysLateExpiresLeases(t *testing.T) {
 	c := testbed.NewTickingBench(t)
 	hold(c, "a", 1000)
 	for n := range 1000 {
@@ -243,7 +243,7 @@ func TestJudgeWhoseTicksAreAlwaysLateBuries(t *testing.T) {
 			c.Mono += 400 * ms // a stall now and then
 		}
 		c.R.Expiry().Tick(c.Mono)
-		if x, _ := testbed.Judge(c.R, c.Mono, 10, nil); x != nil {
+		if x, _ := testbed.Decide(c.R, c.Mono, 10, nil); x != nil {
 			return
 		}
 	}
@@ -267,18 +267,18 @@ func TestSuspendDoesNotCount(t *testing.T) {
 	checkBetween(c, at, 5*time.Second+time.Hour+5*time.Second, slack) // the stall's floor: T/2
 }
 
-// obstructFor obstructs the judge for some time, in which no lease may be due.
-func obstructFor(c *testbed.TickingBench, d time.Duration) {
+// stallCommitsFor stalls the commits for some time, in which no lease may be due.
+func stallCommitsFor(c *testbed.TickingBench, d time.Duration) {
 	c.T.Helper()
 	c.R.Expiry().SetCommitStall(c.Mono, true)
 	runFor(c, d)
 	c.R.Expiry().SetCommitStall(c.Mono, false)
 }
 
-func TestObstructionCountsAgainstNobody(t *testing.T) {
+func TestCommitStallCountsAgainstNobody(t *testing.T) {
 	for _, tt := range []struct {
 		name         string
-		before, want time.Duration // the obstruction; when it is due, that not counted
+		before, want time.Duration // the commit stall; when it is due, that not counted
 	}{
 		{"early", 100 * ms, 1100 * ms},
 		{"late", 900 * ms, 1400 * ms}, // a grace of T/2 after it
@@ -287,14 +287,14 @@ func TestObstructionCountsAgainstNobody(t *testing.T) {
 			c := testbed.NewTickingBench(t)
 			hold(c, "a", 1000)
 			runFor(c, tt.before)
-			obstructFor(c, 3*time.Second)
+			stallCommitsFor(c, 3*time.Second)
 			at, x := runUntilDue(c, 2*time.Second)
 			checkBetween(c, at, tt.want+3*time.Second, slack)
 			if x.StallMS != 3000 {
 				t.Errorf("StallMS %d", x.StallMS)
 			}
 			if age := time.Duration(x.Expirations[0].AgeMS) * ms; age != at {
-				t.Errorf("age %v at %v: the obstruction belongs to it", age, at)
+				t.Errorf("age %v at %v: the commit stall belongs to it", age, at)
 			}
 		})
 	}
@@ -309,8 +309,8 @@ func TestStallsDoNotKeepASilentLease(t *testing.T) {
 		every = 4 * time.Minute
 	)
 	for name, stall := range map[string]func(c *testbed.TickingBench){
-		"obstructions": func(c *testbed.TickingBench) { obstructFor(c, each) },
-		"pauses":       func(c *testbed.TickingBench) { c.Mono += each; c.R.Expiry().Tick(c.Mono) },
+		"commit stalls": func(c *testbed.TickingBench) { stallCommitsFor(c, each) },
+		"pauses":        func(c *testbed.TickingBench) { c.Mono += each; c.R.Expiry().Tick(c.Mono) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := testbed.NewTickingBench(t)
@@ -395,7 +395,7 @@ func TestManyEndAtOnceInSteps(t *testing.T) {
 	for c.Mono < 5*time.Second && due < n {
 		c.Mono += expiry.TickEvery
 		c.R.Expiry().Tick(c.Mono)
-		if x, _ := testbed.Judge(c.R, c.Mono, 5000, nil); x != nil {
+		if x, _ := testbed.Decide(c.R, c.Mono, 5000, nil); x != nil {
 			if len(x.Expirations) > 5000 {
 				t.Fatalf("%d at once", len(x.Expirations))
 			}
@@ -404,13 +404,13 @@ func TestManyEndAtOnceInSteps(t *testing.T) {
 		}
 	}
 	if due != n || c.R.Leases().Len() != 0 {
-		t.Errorf("buried %d of %d in %d calls", due, n, calls)
+		t.Errorf("expired %d of %d in %d calls", due, n, calls)
 	}
 }
 
-// A burial or a hold that was decided before the restore has no effect after it, even if
+// An expiration or a hold that was decided before the restore has no effect after it, even if
 // epoch, seq and term are the same.
-func TestRestartVoidsTheJudgements(t *testing.T) {
+func TestRestartVoidsTheDecisions(t *testing.T) {
 	b := testbed.NewBench(t)
 	b.ApplyOne(&Serve{Term: 1, ClusterID: "c"})
 	epoch := b.Grant("a")
@@ -421,7 +421,7 @@ func TestRestartVoidsTheJudgements(t *testing.T) {
 	expire := &Expire{Term: 1, Expirations: []expiry.Expiration{{Epoch: epoch}}}
 	for range 2 { // after the entry, and after another start of the process
 		if r, _ := b.ApplyOne(expire); r.Code != core.WrongTerm || b.R.Leases().Len() != 1 {
-			t.Fatalf("an old judgement: %+v", r)
+			t.Fatalf("an old decision: %+v", r)
 		}
 		if r, _ := b.ApplyOne(&Hold{Term: 1, NS: "ns", MaxMS: 1, RestMS: 1, Expirations: expire.Expirations}); r.Code != core.WrongTerm {
 			t.Fatalf("an old hold: %+v", r)
@@ -433,6 +433,6 @@ func TestRestartVoidsTheJudgements(t *testing.T) {
 	}
 	b.ApplyOne(&Serve{Term: 1, ClusterID: "c"})
 	if r, _ := b.ApplyOne(expire); r.Affected != 1 {
-		t.Fatalf("the judge of after: %+v", r)
+		t.Fatalf("a new decision: %+v", r)
 	}
 }

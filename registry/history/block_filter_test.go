@@ -44,7 +44,7 @@ func churn(b *testbed.Bench, random *rand.Rand, commands int) {
 	}
 }
 
-func TestASievePassesExactlyTheEventsOfItsInterest(t *testing.T) {
+func TestABlockFilterPassesExactlyTheEventsOfItsInterest(t *testing.T) {
 	b := newBenchKeeping(t, 3000)
 	churn(b, rand.New(rand.NewPCG(1, 2)), 4000)
 	start := b.R.History().OldestEvent() - 1

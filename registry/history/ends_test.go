@@ -94,7 +94,7 @@ func TestEndRecordKnowsWhenItsLeaseBegan(t *testing.T) {
 	}
 }
 
-func TestCertificatesAreForgotten(t *testing.T) {
+func TestEndRecordsAreForgotten(t *testing.T) {
 	b := testbed.NewBench(t)
 	end := func(n int) (epochs []uint64) {
 		for i := range n {

@@ -213,9 +213,9 @@ func TestFlushOfForgottenEvents(t *testing.T) {
 	}
 }
 
-// The events of an image must be all that were kept, and in order.
+// The events of a state DB must be all that were kept, and in order.
 func TestLoadRefusesEvents(t *testing.T) {
-	image := func() *testbed.Disk {
+	newDisk := func() *testbed.Disk {
 		b := testbed.NewBench(t)
 		limit(b, Retention{History: history.Limits{EventMax: 3}})
 		for i := range 5 {
@@ -228,7 +228,7 @@ func TestLoadRefusesEvents(t *testing.T) {
 	name := func(revision byte) string {
 		return string([]byte{byte(record.KindEvent), 0, 0, 0, 0, 0, 0, 0, revision})
 	}
-	if _, err := image().Load(); err != nil {
+	if _, err := newDisk().Load(); err != nil {
 		t.Fatal(err)
 	}
 	for what, tt := range map[string]struct {
@@ -245,7 +245,7 @@ func TestLoadRefusesEvents(t *testing.T) {
 		"another version":  {func(d *testbed.Disk) { d.Records[name(3)] = append([]byte{9}, d.Records[name(3)][1:]...) }, record.ErrMalformed},
 		"a long key":       {func(d *testbed.Disk) { rename(d, name(3), name(3)+"x") }, record.ErrMalformed},
 	} {
-		d := image()
+		d := newDisk()
 		tt.damage(d)
 		if _, err := d.Load(); !errors.Is(err, tt.want) {
 			t.Errorf("%s: %v, want %v", what, err, tt.want)

@@ -57,7 +57,7 @@ func TestFlapsOfAnID(t *testing.T) {
 	}
 }
 
-// Penalties are not in the image. A load computes them from the events, and they are
+// Penalties are not in the state DB. A load computes them from the events, and they are
 // forgotten with these.
 func TestFlapsAfterALoad(t *testing.T) {
 	b := testbed.NewBench(t)

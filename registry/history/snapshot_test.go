@@ -21,28 +21,28 @@ func outlineOf(l *lease.Lease) history.Outline {
 	return history.Outline{Traits: history.TraitsOf(l.State, l.Spec.Address != "" || l.Spec.Port != 0, new(l.Spec.Relations())), Service: l.Spec.Service, Epoch: l.Epoch, Revision: l.Revision, GrantedAt: l.GrantedAt}
 }
 
-// drawTiedCommand returns a command whose event has the parts that rules level 3 adds.
-func drawTiedCommand(rt *rapid.T, b *testbed.Bench) Command {
+// drawRelatedCommand returns a command whose event has the parts that rules level 3 adds.
+func drawRelatedCommand(rt *rapid.T, b *testbed.Bench) Command {
 	id := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "id")
-	l, _ := b.R.Leases().Get("tied", id)
-	parent, _ := b.R.Leases().Get("tied", "a")
-	grant := func(s lease.Spec) Command { return &Grant{NS: "tied", ID: id, TTL: 1000, Spec: s} }
+	l, _ := b.R.Leases().Get("related", id)
+	parent, _ := b.R.Leases().Get("related", "a")
+	grant := func(s lease.Spec) Command { return &Grant{NS: "related", ID: id, TTL: 1000, Spec: s} }
 	return rapid.SampledFrom([]Command{
 		grant(lease.Spec{Service: "web", Port: 80, Tags: []string{"x"}, Meta: []lease.Pair{{Key: "k", Value: "v"}}, OnClose: lease.OnClose{Leaves: true, GraceMS: 300}}),
 		grant(lease.Spec{Owner: "ann", Address: "host"}), grant(lease.Spec{Pinged: true}), grant(lease.Spec{Parent: lease.Parent{ID: "a", Epoch: parent.Epoch}}),
-		&Patch{NS: "tied", ID: id, Epoch: l.Epoch, State: new(lease.Draining), Check: &lease.CheckResult{Critical: true, Output: "refused"}},
-		&Leave{NS: "tied", ID: id, Epoch: l.Epoch, Failed: true, Reason: "exit code 7"},
-	}).Draw(rt, "tied")
+		&Patch{NS: "related", ID: id, Epoch: l.Epoch, State: new(lease.Draining), Check: &lease.CheckResult{Critical: true, Output: "refused"}},
+		&Leave{NS: "related", ID: id, Epoch: l.Epoch, Failed: true, Reason: "exit code 7"},
+	}).Draw(rt, "related")
 }
 
-// The readers of a Census skip through records by themselves, so they must follow every change of
+// The readers of a Snapshot skip through records by themselves, so they must follow every change of
 // the encoding.
-func TestCensusAgreesWithTheDecodedRecords(t *testing.T) {
+func TestSnapshotAgreesWithTheDecodedRecords(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		b := testbed.NewBenchAt(t, &SetRules{Level: core.LatestRules})
 		b.Entry(&Serve{Term: b.At.Term, ClusterID: b.R.ClusterID(), Retention: Retention{History: history.Limits{EventMax: rapid.Uint32Range(1, 20).Draw(rt, "events")}}})
 		for range 20 {
-			b.Entry(testbed.DrawCommand(rt, b.R.Revision()), drawTiedCommand(rt, b))
+			b.Entry(testbed.DrawCommand(rt, b.R.Revision()), drawRelatedCommand(rt, b))
 		}
 		c := history.NewSnapshot(b.R.History().Mark())
 		for done := false; !done; {

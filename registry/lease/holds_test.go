@@ -248,7 +248,7 @@ func TestHoldIsBounded(t *testing.T) {
 	}
 }
 
-// A replayed beat from before the hold does not release a lease of an image from after
+// A replayed beat from before the hold does not release a lease of a state DB from after
 // it. The state to which a held lease returns survives flushes and loads.
 func TestHeldLeaseOutlivesAReload(t *testing.T) {
 	d := &testbed.Disk{Records: make(map[string][]byte)}

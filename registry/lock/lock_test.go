@@ -158,7 +158,7 @@ type lockUser struct {
 }
 
 // TestLocksExcludeAndSurviveRestarts runs random commands. It compares the lock with what its
-// holders believe, and with a replica that was loaded from the incremental image.
+// holders believe, and with a replica that was loaded from the incremental state DB.
 func TestLocksExcludeAndSurviveRestarts(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		b, d := testbed.NewLockBench(t), &testbed.Disk{Records: make(map[string][]byte)}

@@ -9,7 +9,7 @@ import (
 	"github.com/rollcall/rollcall/registry/internal/testbed"
 )
 
-// restore replaces the state with a backup, and checks that its image loads as the same state.
+// restore replaces the state with a backup, and checks that its state DB loads as the same state.
 func restore(b *testbed.Bench, backup *testbed.Disk) {
 	b.T.Helper()
 	b.Restart(backup, Restoration{ClusterID: "c", Revision: b.R.Revision() + 1, Rules: b.R.Rules(), Slots: b.R.Locks().OccupiedSlots()})

@@ -35,7 +35,7 @@ func fillMail(t testing.TB, r *Replica, mailboxes, n, size int) {
 }
 
 // A pending message of 200 bytes takes at most 100 bytes of live heap, since its body is in
-// the image only.
+// the state DB only.
 func TestMessagesAreSmall(t *testing.T) {
 	if raceDetector {
 		t.Skip("the race detector makes it too slow")

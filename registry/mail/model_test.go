@@ -34,7 +34,7 @@ type mailModel struct {
 	ownerLimit, quota    uint64
 	boxes                map[core.Identity]*modelBox
 	gaps                 map[core.Identity]modelGap // of mailboxes that were forgotten
-	rung                 []core.Identity            // by the entry being applied
+	notified             []core.Identity            // by the entry being applied
 }
 
 type modelBox struct {
@@ -55,14 +55,14 @@ type modelMessage struct {
 	sent                   uint64 // revision
 }
 
-// mailAnswer is the model's result of one command.
-type mailAnswer struct {
+// mailResponse is the model's result of one command.
+type mailResponse struct {
 	code     core.Code
 	revision uint64
 	mail     mail.Effect
 }
 
-func (m *mailModel) apply(c Command) mailAnswer {
+func (m *mailModel) apply(c Command) mailResponse {
 	if m.rules < RulesOf(c) {
 		return m.say(core.RulesTooOld, nil, mail.Effect{})
 	}
@@ -115,7 +115,7 @@ func (m *mailModel) charged(ns, sender string) uint64 {
 	return bodies(list) + uint64(len(list))*mail.ChargeOverhead
 }
 
-func (m *mailModel) deleteMail(c *DeleteMail) mailAnswer {
+func (m *mailModel) deleteMail(c *DeleteMail) mailResponse {
 	b := m.boxes[core.Identity{NS: c.NS, ID: c.Mailbox}]
 	list, boxes := slices.Concat(b.in(mail.MessagePending), b.in(mail.MessageDead)), map[*modelMessage]*modelBox{}
 	if c.Sender != "" {
@@ -130,7 +130,7 @@ func (m *mailModel) deleteMail(c *DeleteMail) mailAnswer {
 // isReliable reports whether mail follows the rules for programs. The model has no people.
 func (m *mailModel) isReliable() bool { return m.rules >= core.ReliableMailRules }
 
-func (m *mailModel) discard(c *Discard) mailAnswer {
+func (m *mailModel) discard(c *Discard) mailResponse {
 	b := m.boxes[core.Identity{NS: c.NS, ID: c.ID}]
 	if len(c.Messages) == 0 || !m.known(b, c.Messages) {
 		return m.say(core.NoMessage, nil, mail.Effect{})
@@ -145,7 +145,7 @@ func (m *mailModel) discard(c *Discard) mailAnswer {
 	return m.say(core.OK, b, did)
 }
 
-func (m *mailModel) redeliver(c *Redeliver) mailAnswer {
+func (m *mailModel) redeliver(c *Redeliver) mailResponse {
 	for _, v := range m.boxes[core.Identity{NS: c.NS, ID: c.ID}].in(mail.MessagePending) {
 		if slices.Contains(c.Deliveries, mail.Delivery{Offset: v.Offset, Attempts: v.Attempts}) {
 			v.waiting, v.due = false, 0
@@ -154,11 +154,11 @@ func (m *mailModel) redeliver(c *Redeliver) mailAnswer {
 	return m.say(core.OK, nil, mail.Effect{})
 }
 
-func (m *mailModel) say(code core.Code, b *modelBox, did mail.Effect) mailAnswer {
+func (m *mailModel) say(code core.Code, b *modelBox, did mail.Effect) mailResponse {
 	if b != nil {
 		did.Pending = len(b.in(mail.MessagePending))
 	}
-	return mailAnswer{code, m.revision, did}
+	return mailResponse{code, m.revision, did}
 }
 
 func (b *modelBox) in(states ...mail.MessageState) []*modelMessage {
@@ -231,26 +231,26 @@ func (m *mailModel) change(b *modelBox) {
 	b.revision = m.revision
 }
 
-func (m *mailModel) ring(b *modelBox) {
-	if !slices.Contains(m.rung, b.Identity) {
-		m.rung = append(m.rung, b.Identity)
+func (m *mailModel) notify(b *modelBox) {
+	if !slices.Contains(m.notified, b.Identity) {
+		m.notified = append(m.notified, b.Identity)
 	}
 }
 
-// ringAfterBarrier returns a function that notifies readers if a barrier has ended since, and others are left.
-func (m *mailModel) ringAfterBarrier(b *modelBox) func() {
+// notifyAfterBarrier returns a function that notifies readers if a barrier has ended since, and others are left.
+func (m *mailModel) notifyAfterBarrier(b *modelBox) func() {
 	before := slices.DeleteFunc(b.in(mail.MessagePending), func(v *modelMessage) bool { return !v.Strict && !v.blocks })
 	return func() {
 		if slices.ContainsFunc(before, func(v *modelMessage) bool { return v.State != mail.MessagePending }) && len(b.in(mail.MessagePending)) > 0 {
-			m.ring(b)
+			m.notify(b)
 		}
 	}
 }
 
-// ringAfterLoss notifies the readers of a pending copy that is about to be dead or expired.
-func (m *mailModel) ringAfterLoss(b *modelBox, v *modelMessage) {
+// notifyAfterLoss notifies the readers of a pending copy that is about to be dead or expired.
+func (m *mailModel) notifyAfterLoss(b *modelBox, v *modelMessage) {
 	if v.copied && v.State == mail.MessagePending && m.rules >= core.MissRules {
-		m.ring(b)
+		m.notify(b)
 	}
 }
 
@@ -258,10 +258,10 @@ func (m *mailModel) enqueue(b *modelBox, v *modelMessage) {
 	b.last++
 	v.Offset, v.State, v.Attempts, v.until, v.due = b.last, mail.MessagePending, 0, m.now+v.ttl, 0
 	v.waiting = false
-	m.ring(b)
+	m.notify(b)
 }
 
-func (m *mailModel) send(c *Send) mailAnswer {
+func (m *mailModel) send(c *Send) mailResponse {
 	who, size := core.Identity{NS: c.NS, ID: c.ID}, uint64(len(c.Body.Data))
 	b := m.boxes[who]
 	if v := b.find(c.Message); v != nil {
@@ -280,7 +280,7 @@ func (m *mailModel) send(c *Send) mailAnswer {
 // modelRoom has the members of the one service. They have no owner, so tickets do not reach them from RoomRules on.
 var modelRoom = []core.Identity{{NS: "a", ID: "x"}, {NS: "a", ID: "y"}}
 
-func (m *mailModel) deliver(c *Deliver) mailAnswer {
+func (m *mailModel) deliver(c *Deliver) mailResponse {
 	home, size := core.Identity{NS: c.NS, ID: serviceMailbox + c.Service}, uint64(len(c.Body.Data))
 	members := modelRoom
 	if m.rules >= core.RoomRules && strings.HasPrefix(c.Sender, mail.SenderOwner) {
@@ -300,7 +300,7 @@ func (m *mailModel) deliver(c *Deliver) mailAnswer {
 	}
 	for _, who := range members {
 		if b := m.boxes[who]; b != nil && !slices.Contains(to, who) && m.rules >= core.MissRules {
-			m.ring(b)
+			m.notify(b)
 		}
 	}
 	done := m.say(core.OK, nil, mail.Effect{})
@@ -389,7 +389,7 @@ func (m *mailModel) known(b *modelBox, ids []mail.MessageID) bool {
 	return len(ids) == 0 || slices.ContainsFunc(ids, func(id mail.MessageID) bool { return b.find(id) != nil })
 }
 
-func (m *mailModel) ack(c *Ack) mailAnswer {
+func (m *mailModel) ack(c *Ack) mailResponse {
 	b := m.boxes[core.Identity{NS: c.NS, ID: c.ID}]
 	last := m.floor
 	if b != nil {
@@ -402,7 +402,7 @@ func (m *mailModel) ack(c *Ack) mailAnswer {
 		return m.say(core.NoMessage, nil, mail.Effect{})
 	}
 	acked := 0
-	defer m.ringAfterBarrier(b)()
+	defer m.notifyAfterBarrier(b)()
 	for _, v := range b.in(mail.MessagePending) {
 		if v.Offset <= c.UpTo && (m.rules == 0 || !v.waiting) || slices.Contains(c.Messages, v.ID) {
 			if acked++; acked == 1 {
@@ -441,7 +441,7 @@ func (m *mailModel) diesAtExpiry(b *modelBox, v *modelMessage) bool {
 }
 
 func (m *mailModel) kill(b *modelBox, v *modelMessage) {
-	m.ringAfterLoss(b, v)
+	m.notifyAfterLoss(b, v)
 	b.setBlocks(v, false)
 	v.State, v.until, v.due = mail.MessageDead, m.now+m.limits.DeadMS, 0
 	v.retained = m.isReliable()
@@ -465,12 +465,12 @@ func (m *mailModel) forget(b *modelBox, v *modelMessage) {
 	b.messages = slices.DeleteFunc(b.messages, func(x *modelMessage) bool { return x == v })
 }
 
-func (m *mailModel) nack(c *Nack) mailAnswer {
+func (m *mailModel) nack(c *Nack) mailResponse {
 	b := m.boxes[core.Identity{NS: c.NS, ID: c.ID}]
 	if !m.known(b, c.Messages) {
 		return m.say(core.NoMessage, nil, mail.Effect{})
 	}
-	defer m.ringAfterBarrier(b)()
+	defer m.notifyAfterBarrier(b)()
 	var did mail.Effect
 	revision, limit := m.revision, m.limits.MaxAttempts
 	if !m.isReliable() {
@@ -492,7 +492,7 @@ func (m *mailModel) nack(c *Nack) mailAnswer {
 		}
 		v.due = m.now + min(30_000, uint64(100)<<min(v.Attempts, 20))
 		v.waiting = true
-		m.ring(b)
+		m.notify(b)
 		if m.isReliable() {
 			v.retained = true
 			b.setBlocks(v, v.Strict || m.isOrdered(v) && !c.Unordered)
@@ -509,7 +509,7 @@ func (m *mailModel) nack(c *Nack) mailAnswer {
 	return a
 }
 
-func (m *mailModel) requeue(c *Requeue) mailAnswer {
+func (m *mailModel) requeue(c *Requeue) mailResponse {
 	b := m.boxes[core.Identity{NS: c.NS, ID: c.ID}]
 	v := b.find(c.Message)
 	if v == nil || v.State != mail.MessageDead {
@@ -525,9 +525,9 @@ func (m *mailModel) requeue(c *Requeue) mailAnswer {
 }
 
 func (m *mailModel) expire(b *modelBox, v *modelMessage) {
-	defer m.ringAfterBarrier(b)()
+	defer m.notifyAfterBarrier(b)()
 	m.change(b)
-	m.ringAfterLoss(b, v)
+	m.notifyAfterLoss(b, v)
 	m.end(b, v, mail.MessageExpired)
 }
 
@@ -542,10 +542,10 @@ func (m *mailModel) age() {
 			m.expire(b, v)
 			continue
 		}
-		ring := m.ringAfterBarrier(b)
+		notify := m.notifyAfterBarrier(b)
 		m.change(b)
 		m.kill(b, v)
-		ring()
+		notify()
 	}
 	for who, b := range m.boxes {
 		for _, v := range b.tombstones() {
@@ -610,7 +610,7 @@ func sooner(b *modelBox, v *modelMessage, c *modelBox, w *modelMessage) bool {
 	return cmp.Or(cmp.Compare(v.until, w.until), cmp.Compare(b.made, c.made), cmp.Compare(v.Offset, w.Offset)) < 0
 }
 
-// read answers as State.TimelyMessages does.
+// read responds as TimelyMessages does.
 func (m *mailModel) read(who core.Identity, after uint64, limit int, now uint64) mail.Page {
 	b := m.boxes[who]
 	p := mail.Page{Next: after}
@@ -713,10 +713,10 @@ func drawRoomMail(t *rapid.T, e *Entry, index uint64) {
 
 func compareMail(t *rapid.T, out Outcome, m *mailModel, e *Entry) {
 	m.now += uint64(e.Advance)
-	m.rung = nil
+	m.notified = nil
 	for i, c := range e.Commands {
 		r, want := out.Results[i], m.apply(c)
-		got := mailAnswer{code: r.Code, revision: r.Revision}
+		got := mailResponse{code: r.Code, revision: r.Revision}
 		if r.Mail != nil {
 			got.mail = *r.Mail
 		}
@@ -725,8 +725,8 @@ func compareMail(t *rapid.T, out Outcome, m *mailModel, e *Entry) {
 		}
 	}
 	m.age()
-	if out.Revision != m.revision || !slices.Equal(out.Mail, m.rung) {
-		t.Fatalf("revision %d, mail in %v, want %d, %v", out.Revision, out.Mail, m.revision, m.rung)
+	if out.Revision != m.revision || !slices.Equal(out.Mail, m.notified) {
+		t.Fatalf("revision %d, mail in %v, want %d, %v", out.Revision, out.Mail, m.revision, m.notified)
 	}
 }
 

@@ -38,7 +38,7 @@ func TestMailReachesAllLeasesOfANameBelowRoomRules(t *testing.T) {
 }
 
 func TestARoomAndAServiceHaveTheirOwnLimitOfRecipients(t *testing.T) {
-	crowd := func(grant func(name string) *Grant) *GrantBatch {
+	fill := func(grant func(name string) *Grant) *GrantBatch {
 		batch := new(GrantBatch)
 		for i := range mail.MaxRecipients {
 			batch.Grants = append(batch.Grants, *grant(fmt.Sprint(i)))
@@ -48,14 +48,14 @@ func TestARoomAndAServiceHaveTheirOwnLimitOfRecipients(t *testing.T) {
 
 	b := testbed.NewSharedName(t, core.RoomRules)
 	b.Expect(core.OK, testbed.GrantInRoom("plain", lease.Spec{}))
-	b.Expect(core.OK, crowd(func(name string) *Grant {
+	b.Expect(core.OK, fill(func(name string) *Grant {
 		return testbed.GrantInRoom(ticketid.Prefix(name)+"d", lease.Spec{Owner: name})
 	}))
 	b.Expect(core.TooManyRecipients, testbed.SentBy("owner:ann", testbed.ToRoom(1)))
 	b.Deliver(testbed.SentBy("token:t", testbed.ToRoom(2)), 2, 0)
 
 	b = testbed.NewSharedName(t, core.RoomRules)
-	b.Expect(core.OK, crowd(func(name string) *Grant { return testbed.GrantInRoom(name, lease.Spec{}) }))
+	b.Expect(core.OK, fill(func(name string) *Grant { return testbed.GrantInRoom(name, lease.Spec{}) }))
 	b.Deliver(testbed.SentBy("owner:ann", testbed.ToRoom(1)), 2, 0)
 	b.Expect(core.TooManyRecipients, testbed.SentBy("token:t", testbed.ToRoom(2)))
 }

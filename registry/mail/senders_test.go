@@ -234,8 +234,8 @@ func TestDeleteMailSelects(t *testing.T) {
 	}
 }
 
-// crowdedBench has more copies from one sender than one entry may drop.
-func crowdedBench(t *testing.T) (b testbed.OwnerMail, copies int) {
+// newManyCopiesBench has more copies from one sender than one entry may drop.
+func newManyCopiesBench(t *testing.T) (b testbed.OwnerMail, copies int) {
 	b = newSenderMail(t, 1<<20)
 	for i := range mail.MaxRecipients {
 		b.Entry(&Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 10_000, Spec: lease.Spec{Service: "room"}})
@@ -247,7 +247,7 @@ func crowdedBench(t *testing.T) (b testbed.OwnerMail, copies int) {
 }
 
 func TestDeleteMailDoesBoundedWork(t *testing.T) {
-	b, copies := crowdedBench(t)
+	b, copies := newManyCopiesBench(t)
 	results := b.Entry(slices.Repeat([]Command{&DeleteMail{NS: "ns", Sender: "owner:ann"}}, deliverSteps/mail.MaxDeleted+1)...).Results
 	if first, last := results[0].Mail, results[len(results)-1]; first.Acked != mail.MaxDeleted || first.Pending != copies-mail.MaxDeleted || last.Code != core.Busy {
 		t.Errorf("the first command did %+v, the last has code %d", first, last.Code)
@@ -261,7 +261,7 @@ func TestDeleteMailDoesBoundedWork(t *testing.T) {
 }
 
 func TestLoweredLimitIsReachedInSteps(t *testing.T) {
-	b, _ := crowdedBench(t)
+	b, _ := newManyCopiesBench(t)
 	b.Entry(&LimitOwnerMail{Bytes: mail.MaxRecipients * testbed.MessageCharge})
 	b.PassTime(mail.CopyGraceMS * time.Millisecond)
 	b.Expect(core.Busy, testbed.SentBy("owner:ann", testbed.ToRoom(7)))

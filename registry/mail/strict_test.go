@@ -121,7 +121,7 @@ func TestMailboxRecordsLostRoomMessages(t *testing.T) {
 	misses([]string{"", "c", "d", "e"}, many...)
 }
 
-func TestOnlyAcksThatHoldNothingUpWaitForTheCrowd(t *testing.T) {
+func TestOnlyAcksThatHoldNothingUpWaitForASharedCommit(t *testing.T) {
 	b := newStrictMail(t, mail.Limits{})
 	for i := range 100 {
 		b.Entry(&Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 10_000, Spec: lease.Spec{Service: "room", OnClose: lease.OnClose{Leaves: i == 0}}})

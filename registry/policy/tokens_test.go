@@ -206,7 +206,7 @@ func drawPolicyCommand(t *rapid.T) Command {
 }
 
 // Tokens and quotas, among all other commands, survive a kill at any moment.
-func TestImageAndLogMakeTheSamePolicy(t *testing.T) {
+func TestStateDBAndLogMakeTheSamePolicy(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		d, r := &testbed.Disk{Records: make(map[string][]byte)}, NewReplica("n1")
 		for i := range rapid.Uint64Range(1, 40).Draw(t, "entries") {

@@ -118,14 +118,14 @@ func TestLastSeenAndEndRecordsHaveLimitsOfTheirOwn(t *testing.T) {
 func drawPresenceCommand(t *rapid.T, s *State) Command {
 	id := rapid.SampledFrom([]string{"a", "b", "c", "d", "e"})
 	l, _ := s.Leases().Get("ns", id.Draw(t, "lease"))
-	burial := []expiry.Expiration{{Epoch: l.Epoch, Seq: l.Seq}}
+	expiration := []expiry.Expiration{{Epoch: l.Epoch, Seq: l.Seq}}
 	switch rapid.IntRange(0, 11).Draw(t, "command") {
 	case 0:
 		return &LeaveIdle{Leave: Leave{NS: "ns", ID: l.ID, Epoch: l.Epoch}, Seq: l.Seq}
 	case 1:
-		return &Expire{Term: 1, Expirations: burial}
+		return &Expire{Term: 1, Expirations: expiration}
 	case 2:
-		return &Hold{Term: 1, NS: "ns", Reason: "why", MaxMS: 1 << 20, Expirations: burial}
+		return &Hold{Term: 1, NS: "ns", Reason: "why", MaxMS: 1 << 20, Expirations: expiration}
 	case 3:
 		return &Renew{Beats: Beats{}.Append(l.Epoch, l.Seq+1)}
 	case 4:

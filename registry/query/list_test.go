@@ -87,7 +87,7 @@ func TestPagesAreBoundedAndComplete(t *testing.T) {
 
 // BenchmarkList lists one page of live leases, and goes from page to page through all.
 func BenchmarkList(b *testing.B) {
-	questions := map[string]query.Query{
+	queries := map[string]query.Query{
 		"all":      {NS: "default"},
 		"service":  {NS: "default", Service: "web"},
 		"filtered": {NS: "default", Service: "web", Tags: []string{"eu"}, Meta: []lease.Pair{{Key: "zone", Value: "a"}}},
@@ -96,7 +96,7 @@ func BenchmarkList(b *testing.B) {
 		for _, name := range []string{"all", "service", "filtered"} {
 			for _, limit := range []int{100, 1000} {
 				b.Run(fmt.Sprintf("filter=%s/limit=%d", name, limit), func(b *testing.B) {
-					q := questions[name]
+					q := queries[name]
 					q.Limit = limit
 					b.ReportAllocs()
 					for b.Loop() {

@@ -94,7 +94,7 @@ func (b *Bench) ClusterMS() uint64 {
 	return now
 }
 
-// NewBenchAt is newBench for a cluster that is founded by SetRules.
+// NewBenchAt is NewBench for a cluster that is bootstrapped by SetRules.
 func NewBenchAt(t testing.TB, c *registry.SetRules) *Bench {
 	t.Helper()
 	b := NewBench(t)

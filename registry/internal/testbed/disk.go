@@ -8,7 +8,7 @@ import (
 	"github.com/rollcall/rollcall/registry/record"
 )
 
-// Disk is a durable image and a log, as raftstore would keep them.
+// Disk is a state DB and a log, as raftstore would keep them.
 type Disk struct {
 	Records  map[string][]byte // kind, then key
 	Renewals []byte
@@ -34,7 +34,7 @@ func (d *Disk) Flush(s *registry.State) {
 	})
 }
 
-// Load makes a replica of the image and replays the log.
+// Load makes a replica of the state DB and replays the log.
 func (d *Disk) Load() (*registry.Replica, error) {
 	r := registry.NewReplica("n1")
 	for name, value := range d.Records {
@@ -54,13 +54,13 @@ func (d *Disk) Load() (*registry.Replica, error) {
 }
 
 func (d *Disk) replay(r *registry.Replica) error {
-	image := r.Index()
+	flushed := r.Index()
 	for _, l := range d.Log {
 		if l.At.Index <= r.ReplayFrom() {
 			continue
 		}
 		decode := registry.DecodeEntry
-		if l.At.Index <= image {
+		if l.At.Index <= flushed {
 			decode = registry.DecodeReplayed
 		}
 		e, err := decode(l.Data)
@@ -68,11 +68,11 @@ func (d *Disk) replay(r *registry.Replica) error {
 			return err
 		}
 		out := r.Apply(l.At, &e, 0)
-		if l.At.Index <= image && len(out.Events) > 0 {
+		if l.At.Index <= flushed && len(out.Events) > 0 {
 			return fmt.Errorf("entry %d was applied twice", l.At.Index)
 		}
-		if l.At.Index >= image && (r.Digest() != l.Digest || Services(r) != l.Services) {
-			return fmt.Errorf("another state after entry %d (image of %d)", l.At.Index, image)
+		if l.At.Index >= flushed && (r.Digest() != l.Digest || Services(r) != l.Services) {
+			return fmt.Errorf("another state after entry %d (state DB of %d)", l.At.Index, flushed)
 		}
 	}
 	if err := d.bodies(r.State); err != nil {
@@ -85,7 +85,7 @@ func Services(s *registry.Replica) string {
 	return fmt.Sprint(s.Query().Services("a", "", 1000), s.Query().Services("b", "", 1000))
 }
 
-// restarted loads the image of a disk and makes it the state of a cluster.
+// Restarted loads the state DB of a disk and makes it the state of a cluster.
 func (d *Disk) Loaded() (*registry.Replica, error) {
 	r := registry.NewReplica("n1")
 	for name, value := range d.Records {
@@ -134,7 +134,7 @@ func (b *Bench) WantStored(d *Disk) {
 	d.Flush(b.R.State)
 	d.Renewals = b.R.Renewals()
 	if loaded, err := d.Loaded(); err != nil || registry.CoreOf(loaded.State).Sum != registry.CoreOf(b.R.State).Sum {
-		b.T.Fatalf("the image differs from the state: %v", err)
+		b.T.Fatalf("the state DB differs from the state: %v", err)
 	}
 }
 
@@ -148,7 +148,7 @@ func (b *Bench) Reload() {
 }
 
 // Record finds a record like raftstore: first among those that are not flushed yet, then
-// in the image.
+// in the state DB.
 func (d *Disk) Record(s *registry.State, kind record.Kind, key mail.BodyKey) []byte {
 	if v, known := s.Mail().Unflushed(kind, key[:]); known {
 		return v

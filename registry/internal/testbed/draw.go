@@ -160,11 +160,11 @@ func drawExpire(t *rapid.T, revision uint64) registry.Command {
 	return &registry.Expire{Term: rapid.Uint64Range(1, 2).Draw(t, "term"), StallMS: 7, Expirations: drawExpirations(t, revision)}
 }
 
-func drawExpirations(t *rapid.T, revision uint64) (burials []expiry.Expiration) {
-	for range rapid.IntRange(0, 3).Draw(t, "burials") {
-		burials = append(burials, expiry.Expiration{Epoch: drawEpoch(t, revision), Seq: rapid.Uint64Range(0, 3).Draw(t, "seq"), AgeMS: 1100, OverdueMS: 100})
+func drawExpirations(t *rapid.T, revision uint64) (expirations []expiry.Expiration) {
+	for range rapid.IntRange(0, 3).Draw(t, "expirations") {
+		expirations = append(expirations, expiry.Expiration{Epoch: drawEpoch(t, revision), Seq: rapid.Uint64Range(0, 3).Draw(t, "seq"), AgeMS: 1100, OverdueMS: 100})
 	}
-	return burials
+	return expirations
 }
 
 func drawHold(t *rapid.T, revision uint64) registry.Command {

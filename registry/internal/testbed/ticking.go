@@ -14,15 +14,15 @@ type TickingBench struct {
 	Waiting func(epoch, seq uint64) bool
 }
 
-// Judge lists the suspects, marks those that have a waiting renewal, and returns the
+// Decide lists the overdue leases, marks those that have a waiting renewal, and returns the
 // decisions about them.
-func Judge(r *registry.Replica, mono time.Duration, limit int, waiting func(epoch, seq uint64) bool) (*registry.Expire, []*registry.Hold) {
-	suspects := r.Expiry().ListOverdue(mono, limit)
-	for i := range suspects {
-		s := &suspects[i]
+func Decide(r *registry.Replica, mono time.Duration, limit int, waiting func(epoch, seq uint64) bool) (*registry.Expire, []*registry.Hold) {
+	overdue := r.Expiry().ListOverdue(mono, limit)
+	for i := range overdue {
+		s := &overdue[i]
 		s.Heard = waiting != nil && waiting(s.Epoch, s.Seq)
 	}
-	return r.Decide(mono, limit, suspects)
+	return r.Decide(mono, limit, overdue)
 }
 
 // NewTickingBench returns a replica that serves in term 1.
@@ -38,11 +38,11 @@ func (c *TickingBench) Serve() {
 	c.ApplyOne(&registry.Serve{Term: c.At.Term, ClusterID: "c"})
 }
 
-// Tick lets one tick pass and returns the leases that the judge would bury.
+// Tick lets one tick pass and returns the leases that the tracker would expire.
 func (c *TickingBench) Tick() *registry.Expire {
 	c.Mono += expiry.TickEvery
 	c.R.Expiry().Tick(c.Mono)
-	x, holds := Judge(c.R, c.Mono, 100, c.Waiting)
+	x, holds := Decide(c.R, c.Mono, 100, c.Waiting)
 	if len(holds) > 0 {
 		c.T.Fatalf("at %v held: %+v", c.Mono, holds[0])
 	}
