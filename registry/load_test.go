@@ -92,7 +92,7 @@ func TestAnyStateRestarts(t *testing.T) {
 		e := testbed.DrawEntry(t, again.Revision())
 		next := Position{Index: at.Index + 1, Term: 3}
 		again.Apply(next, &e, 0)
-		d.Log = []testbed.Logged{{next, e.Append(nil), again.Digest(), testbed.Services(again)}}
+		d.Log = []testbed.Logged{{At: next, Data: e.Append(nil), Digest: again.Digest(), Services: testbed.Services(again)}}
 		if _, err := d.Load(); err != nil {
 			t.Fatal(err)
 		}

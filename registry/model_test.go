@@ -502,10 +502,10 @@ func compareList(t *rapid.T, s *Replica, m *model) {
 
 // scopeOf returns the hold that applies to a lease, or nil.
 func (m *model) scopeOf(l *modelLease) *modelHold {
-	if h := m.holds[testbed.ServiceName{l.NS, l.Spec.Service}]; h != nil {
+	if h := m.holds[testbed.ServiceName{NS: l.NS, Service: l.Spec.Service}]; h != nil {
 		return h
 	}
-	return m.holds[testbed.ServiceName{l.NS, ""}]
+	return m.holds[testbed.ServiceName{NS: l.NS, Service: ""}]
 }
 
 // held counts the held leases of a service, or of a namespace.
@@ -531,7 +531,7 @@ func (m *model) hold(c *Hold) response {
 		h := m.scopeOf(l)
 		if h == nil {
 			h = &modelHold{c.Reason, m.time, m.time + c.MaxMS, m.time + c.MaxMS + c.RestMS}
-			m.holds[testbed.ServiceName{c.NS, c.Service}] = h
+			m.holds[testbed.ServiceName{NS: c.NS, Service: c.Service}] = h
 		} else if h.ends <= m.time {
 			continue
 		}
@@ -545,7 +545,7 @@ func (m *model) hold(c *Hold) response {
 }
 
 func (m *model) endHolds(c *Release) response {
-	scope := testbed.ServiceName{c.NS, c.Service}
+	scope := testbed.ServiceName{NS: c.NS, Service: c.Service}
 	a := m.say(core.OK)
 	a.expired = m.held(scope)
 	if h := m.holds[testbed.ServiceName{NS: c.NS}]; h != nil && m.holds[scope] == nil && a.expired > 0 {

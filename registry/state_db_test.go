@@ -28,7 +28,7 @@ func TestStateDBAndLogMakeTheSameState(t *testing.T) {
 			data := e.Append(nil)
 			at := Position{Index: uint64(i) + 1, Term: 1}
 			r.Apply(at, &e, 0)
-			d.Log = append(d.Log, testbed.Logged{at, data, r.Digest(), testbed.Services(r)})
+			d.Log = append(d.Log, testbed.Logged{At: at, Data: data, Digest: r.Digest(), Services: testbed.Services(r)})
 			switch rapid.IntRange(0, 9).Draw(t, "then") {
 			case 0, 1, 2:
 				d.Flush(r.State)
@@ -111,7 +111,7 @@ func applyToTwins(t *rapid.T) {
 		if x, y := outcomeText(t, a), outcomeText(t, b); x != y {
 			t.Fatalf("entry %d: %s and %s", at.Index, x, y)
 		}
-		d.Log = append(d.Log, testbed.Logged{at, data, straight.Digest(), testbed.Services(straight)})
+		d.Log = append(d.Log, testbed.Logged{At: at, Data: data, Digest: straight.Digest(), Services: testbed.Services(straight)})
 		again = maybeReload(d, t, again)
 		if straight.Digest() != again.Digest() || straight.Revision() != again.Revision() {
 			t.Fatalf("after entry %d the states differ", at.Index)

@@ -27,31 +27,31 @@ var promises = []struct {
 		"tests/e2e":    "TestLeaderKilledUnderLeases",
 	}},
 	{[]int{3}, "Never early", tests{
-		"registry":          "TestNewLeaderGivesThreeQuarters TestStallIsNotBelieved TestSuspendDoesNotCount",
+		"registry/expiry":   "TestNewLeaderGivesThreeQuarters TestStallIsNotBelieved TestSuspendDoesNotCount",
 		"internal/node":     "TestAnUnreachableLeaderExpiresNoLease TestLeaseTimeStopsWhateverFailsRenewals TestStoppingNodeExpiresNothing",
 		"registry/sim":      "TestSeeds",
 		"tests/e2e":         "TestLeaderPausedTwice TestRollingRestartUnderLeases",
 		"tests/conformance": "TestRunningHoldersSurvive",
 	}},
 	{[]int{4}, "On time", tests{
-		"registry":     "TestManyEndAtOnceInSteps TestStallsDoNotKeepASilentLease",
-		"registry/sim": "TestSeeds",
-		"tests/e2e":    "TestThousandsThatFallSilentAtOnceEndOnTime",
+		"registry/expiry": "TestManyEndAtOnceInSteps TestStallsDoNotKeepASilentLease",
+		"registry/sim":    "TestSeeds",
+		"tests/e2e":       "TestThousandsThatFallSilentAtOnceEndOnTime",
 	}},
 	{[]int{3, 4}, "while commits are slow", tests{
 		"internal/node": "TestSlowCommitsExpireOnlySilentLeases TestUncommittedRenewalIsNotSilence TestBacklogOnAFollowerSuspendsExpiry",
 	}},
 	{[]int{2, 3, 6}, "for pinged leases", tests{
 		"internal/incident": "TestYearOfAWeekdayJob TestJobs",
-		"registry":          "TestPingedLeaseKeepsItsAge TestGraceOfPingedLeaseIsBounded TestPingBeforeItsExpireWins TestPingsSurviveRestarts",
+		"registry/expiry":   "TestPingedLeaseKeepsItsAge TestGraceOfPingedLeaseIsBounded TestPingBeforeItsExpireWins TestPingsSurviveRestarts",
 		"internal/node":     "TestPingedLeaseExpiresOnTimeDespiteFaults TestFlappingLeadersDoNotHideADeadJob TestPingedLeaseKeepsItsAgeInASnapshot",
 	}},
 	{[]int{4}, "under mass expiry protection", tests{
-		"registry":  "TestGuardThatNeverTripsChangesNothing TestHoldEndsAfterItsLongest",
-		"tests/e2e": "TestMassesAreHeldAndReleased",
+		"registry/expiry": "TestProtectorThatNeverTripsChangesNothing TestHoldEndsAfterItsLongest",
+		"tests/e2e":       "TestMassesAreHeldAndReleased",
 	}},
 	{[]int{5}, "One holder", tests{
-		"registry":      "TestStateIsTheModel TestBurialIsConditional TestRestartGivesNothingAgain",
+		"registry":      "TestStateIsTheModel TestExpirationIsConditional TestRestartGivesNothingAgain",
 		"internal/node": "TestVirtualHours TestWipedFirstNodeIsFencedAndRejoins",
 	}},
 	{[]int{6}, "Ordered", tests{
@@ -65,7 +65,7 @@ var promises = []struct {
 		"internal/node":  "TestClusterStorm",
 	}},
 	{[]int{8}, "Mail", tests{
-		"registry":         "TestMailIsTheModel TestSendAgainHasOneEffect TestNothingOvertakesAStrictMessageThatDidNotFit TestDeviceRunsItsCommandsInOrder",
+		"registry/mail":    "TestMailIsTheModel TestSendAgainHasOneEffect TestNothingOvertakesAStrictMessageThatDidNotFit TestDeviceRunsItsCommandsInOrder",
 		"internal/node":    "TestMailIsHandledInOrderOrReported",
 		"clientsdk":        "TestInboxUnderFaults",
 		"clientsdk/outbox": "TestWhatWasPutSurvivesACrash",
@@ -78,7 +78,7 @@ var promises = []struct {
 		"tests/e2e":           "TestOneNodeOfThreeLeft",
 	}},
 	{[]int{10}, "The same everywhere", tests{
-		"registry":      "TestImageAndLogMakeTheSameState TestReloadedTwinIsTheSame",
+		"registry":      "TestStateDBAndLogMakeTheSameState TestReloadedTwinIsTheSame",
 		"internal/node": "TestANodeThatDiffersEnds",
 	}},
 	{[]int{11}, "No amnesia", tests{
@@ -90,7 +90,7 @@ var promises = []struct {
 		"tests/e2e":           "TestSecondNodeOfANameHarmsNobody",
 	}},
 	{[]int{13}, "Locks", tests{
-		"registry":               "TestLockPassesInOrderOnReleaseAndExpiry TestSlotStaysBlockedUnlessItsHolderHasStopped TestStrictestLimitCounts TestRestoreEndsContendersAndBlocksTheirSlots TestRestoreBlocksTheSlotsOfTheReplacedState TestLocksExcludeAndSurviveRestarts",
+		"registry/lock":          "TestLockPassesInOrderOnReleaseAndExpiry TestSlotStaysBlockedUnlessItsHolderHasStopped TestStrictestLimitCounts TestRestoreEndsContendersAndBlocksTheirSlots TestRestoreBlocksTheSlotsOfTheReplacedState TestLocksExcludeAndSurviveRestarts",
 		"registry/sim":           "TestSeeds",
 		"api":                    "TestTurnIsNotToldFromAStaleReplica",
 		"clientsdk/rollcalltest": "TestLeadersTakeTurnsInOrderOfArrival",
