@@ -34,4 +34,5 @@
 //	usage.go                       what each kind of record takes on disk and in memory
 //	mail_view.go                   what package mail sees of leases and owners
 //	hidden.go, short_index.go      the namespaces and indexes of the Consul API
+//	audit.go                       what the tests of the topics need from a State
 package registry
