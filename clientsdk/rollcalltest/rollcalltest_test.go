@@ -267,7 +267,8 @@ func TestTheClientImportsNoServerCode(t *testing.T) {
 	t.Parallel()
 	const module = "github.com/rollcall/rollcall/"
 	allowed := regexp.MustCompile(`^(github\.com/gorilla/websocket|golang\.org/x/text/.+|` + module +
-		`(clientsdk|internal/sdk/\w+|api/wire|internal/lib/(apipath|backoff|hostname|localzone|lockname|loglimit|minheap|notify|sse|textfile|ticketid|transfer)))$`)
+		`(clientsdk|internal/sdk/\w+|api/wire|internal/protocol/(apipath|hostname|lockname|ticketid)|` +
+		`internal/lib/(backoff|localzone|loglimit|minheap|notify|sse|textfile|transfer)))$`)
 	output, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", "{{if not .Standard}}{{.ImportPath}}{{end}}", module+"clientsdk").Output()
 	if err != nil || len(output) == 0 {
 		t.Fatalf("go list printed %q: %v", output, err)
