@@ -15,13 +15,14 @@ var nodeBugs = []Bug{
 		replace("internal/node/forward/link.go",
 			`indeterminateError(fmt.Errorf("the link to the leader broke: %w", cause))`, "collector.ErrNotSent")),
 	bug("EarlyMail", "an ack of messages succeeds before it is committed",
+		after("internal/node/requests.go", "import (", `"github.com/rollcall/rollcall/registry/mail"`),
 		before("internal/node/requests.go", "result, commit, err := n.collector.ProposeInOrder(", `
 			if ack, ok := cmd.(*registry.Ack); ok {
 				var early registry.Result
 				n.store.View(func(r *registry.Replica, _ time.Duration) {
-					waiting := r.Mailbox(ack.NS, ack.ID, 0).Pending
+					waiting := r.Mail().Mailbox(ack.NS, ack.ID, 0).Pending
 					acked := min(waiting, len(ack.Messages))
-					early = registry.Result{Revision: r.Revision(), Mail: &registry.MailResult{Acked: acked, Pending: waiting - acked}}
+					early = registry.Result{Revision: r.Revision(), Mail: &mail.Effect{Acked: acked, Pending: waiting - acked}}
 				})
 				n.workers.Go(func() { _, _, _ = n.collector.Propose(n.ctx, cmd) })
 				if opts.OnQueued != nil { opts.OnQueued() }

@@ -28,11 +28,11 @@ var modelBugs = []Bug{
 
 	// The expiry loop.
 	bug("ExpiryByFollower", "a deposed leader continues to expire leases, in the name of the new leader",
-		remove("registry/sim/node.go", "n.replica.Depose()\n\tn.slowCommits, n.proposalAge = nil, 0"),
-		replace("registry/sim/node.go", "if n.leadTerm != 0 {\n\t\tn.judgeLeases(", "if true {\n\t\tn.judgeLeases("),
-		after("registry/sim/collector.go", "n.burial, n.judged = x, n.w.now", `
+		remove("registry/sim/node.go", "n.replica.Expiry().Depose()\n\tn.slowCommits, n.proposalAge = nil, 0"),
+		replace("registry/sim/node.go", "if n.leadTerm != 0 {\n\t\tn.expireLeases(", "if true {\n\t\tn.expireLeases("),
+		after("registry/sim/collector.go", "n.expiration, n.judged = x, n.w.now", `
 			if n.leadTerm == 0 {
-				n.burial = nil
+				n.expiration = nil
 				if n.leader < 0 || n.leader == n.id { return }
 				if l := n.w.nodes[n.leader]; l.up && !l.isPaused() && l.leadTerm != 0 {
 					x.Term = l.term
@@ -43,11 +43,11 @@ var modelBugs = []Bug{
 				return
 			}`)),
 	bug("RestampExpiry", "an expiry carries Raft's present term instead of the term of its decision",
-		before("registry/sim/collector.go", "e.decided = n.judged", "n.burial.Term = n.term")),
+		before("registry/sim/collector.go", "e.decided = n.judged", "n.expiration.Term = n.term")),
 	bug("NoWaiting", "the expiry loop does not know which renewals wait",
 		replace("registry/sim/node.go", "n.hasWaitingRenewal(s.Epoch, s.Seq)", "false")),
 	bug("NoCommitStall", "the expiry loop does not know that proposals are stuck",
-		replace("registry/sim/node.go", "n.replica.ObserveCommits(", "false && n.replica.ObserveCommits(")),
+		replace("registry/sim/node.go", "n.replica.Expiry().ObserveCommits(", "false && n.replica.Expiry().ObserveCommits(")),
 	bug("IgnoreUnreachable", "the expiry loop does not know that followers cannot forward renewals",
 		replace("registry/sim/node.go", "Unreachable: n.isUnreachable()", "Unreachable: n.isUnreachable() && false")),
 
