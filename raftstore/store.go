@@ -317,7 +317,7 @@ func (s *Store) View(f func(r *registry.Replica, mono time.Duration)) { s.machin
 
 // WithWriteLock calls f with the replica under its write lock, while no entry is
 // applied and no view runs. f needs the lock for the methods that change deadlines on
-// this replica only: Tick, Due, Lead, Depose and Obstruct. Everything else changes
+// this replica only, which are those of expiry.Tracker. Everything else changes
 // through the log.
 func (s *Store) WithWriteLock(f func(r *registry.Replica, mono time.Duration)) {
 	s.machine.withWriteLock(f)

@@ -29,6 +29,7 @@
 //	result*.go, refusal.go         the results of commands
 //	digest.go                      the checksum that replicas compare
 //	flush*.go, load.go             write and read the records of the state DB
+//	renewals.go                    packs the renewals, which are no records, for a snapshot
 //	restore.go                     continues from a backup
 //	retention.go, reach.go         the limits of the history, and how far back it goes
 //	usage.go                       what each kind of record takes on disk and in memory

@@ -14,7 +14,7 @@ import (
 // to abandon the state DB.
 func (s *State) Flush(put func(kind record.Kind, key, value []byte)) {
 	w := record.NewWriter(s.FlushSize(), put)
-	s.leases.Flush(w, s.locks.AppendLimit)
+	s.leases.Flush(w, s.locks.AppendContender)
 	s.history.Flush(w)
 	s.leases.FlushNamed(w)
 	for _, t := range s.topics {

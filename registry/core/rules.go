@@ -72,7 +72,7 @@ const (
 
 	KeptHostRules = 7 // a Patch that replaces the meta keeps the host
 
-	BudgetRules = 7 // Retention.EndBytes and Retention.Sightings
+	BudgetRules = 7 // history.Limits.EndBytes and Retention.LastSeen
 
 	SkipRules = 7 // SkipRevisions
 )

@@ -61,16 +61,16 @@ func (t *Table) Flush(w *record.Writer) {
 	t.unflushedBytes = 0
 }
 
-// AppendLimit appends the end of a lease's record: its limit, if it is a contender.
-func (t *Table) AppendLimit(dst []byte, epoch uint64) []byte {
+// AppendContender appends the end of a lease's record: the fields of its contender, if it is one.
+func (t *Table) AppendContender(dst []byte, epoch uint64) []byte {
 	if c := t.contenders[epoch]; c != nil {
 		dst = binary.AppendUvarint(dst, uint64(c.limit))
 	}
 	return dst
 }
 
-// ReadLimit reads the limit of a contender or a blocked slot.
-func ReadLimit(r *record.Reader) uint32 {
+// readLimit reads the limit of a contender or a blocked slot.
+func readLimit(r *record.Reader) uint32 {
 	limit := r.Uvarint32()
 	if limit == 0 || limit > MaxLimit {
 		r.Fail()
@@ -78,9 +78,11 @@ func ReadLimit(r *record.Reader) uint32 {
 	return limit
 }
 
-// LoadContender notes that the record of a lease has a limit.
-func (t *Table) LoadContender(epoch uint64, limit uint32) {
-	t.loaded = append(t.loaded, &Contender{Epoch: epoch, limit: limit})
+// LoadContender reads what AppendContender has appended to the record of a lease.
+func (t *Table) LoadContender(epoch uint64, r *record.Reader) {
+	if r.Len() > 0 {
+		t.loaded = append(t.loaded, &Contender{Epoch: epoch, limit: readLimit(r)})
+	}
 }
 
 // Load adds a record of KindMeta, or returns false if it is not a blocked slot's. r is past the version byte.
@@ -93,7 +95,7 @@ func (t *Table) Load(key string, r record.Reader) (bool, error) {
 	b.NS = r.Text()
 	b.ID = r.Text()
 	b.Epoch = r.Uvarint()
-	b.limit = ReadLimit(&r)
+	b.limit = readLimit(&r)
 	b.Until = r.Uvarint()
 	if err := r.Err(); err != nil {
 		return true, err

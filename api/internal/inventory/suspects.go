@@ -58,14 +58,14 @@ func (n *namespace) scanCatalog() *suspects {
 // follow applies the new events of the catalog. It returns false if some are missing.
 func (n *namespace) follow(s *suspects) bool {
 	ns := catalog.RecordNS(n.name)
-	sieve := history.NewBlockFilter(history.Interest{NS: ns})
+	filter := history.NewBlockFilter(history.Interest{NS: ns})
 
 	for more := true; more; runtime.Gosched() { // renewals go first
 		var events []history.Event
 		var kept bool
 		n.read(func(r *registry.Replica) {
 			if r.History().Mark().Continues(s.mark) { // else a snapshot or a backup has replaced the replica
-				events, s.revision, kept = r.History().FilterEvents(sieve, s.revision, stepSize)
+				events, s.revision, kept = r.History().FilterEvents(filter, s.revision, stepSize)
 			}
 			more = s.revision < r.Revision()
 		})

@@ -115,7 +115,7 @@ var registryBugs = []Bug{
 	bug("QuotaIgnoresSlots", "the blocked slots of locks do not count against the quota",
 		remove("registry/apply_limits.go", "+s.locks.BlockedByNamespace()[ns]")),
 	bug("TxnPartial", "a transaction drops the grants that exceed the quota",
-		replace("registry/apply_txn.go", "s.grantLease(g, ignoreQuota)", "s.grantLease(g, checkQuota)")),
+		replace("registry/apply_txn.go", "s.grantLease(g, ignoreQuota)", "s.grantLease(g, enforceQuota)")),
 
 	// Children and owners.
 	bug("CascadeNotResumed", "a restart forgets an unfinished cascade",
