@@ -16,7 +16,7 @@ type (
 	Renewal = backend.Renewal
 	// RenewalResult is the outcome of a Renewal.
 	RenewalResult = backend.RenewalResult
-	// RenewalWaiter lets callers block until a renewal has its result.
+	// RenewalWaiter lets a caller block until a renewal has its result.
 	RenewalWaiter = backend.RenewalWaiter
 	// Backup is a copy of a replica, to be read once and closed.
 	Backup = backend.Backup

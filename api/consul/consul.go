@@ -112,10 +112,9 @@ func (c Config) Validate() error {
 // Server is the http.Handler of the Consul API.
 type Server struct {
 	*frontend
-	node     Node
-	renewals api.RenewalWaiter
-	raft     raftCache
-	sizes    recordSizes
+	node  Node
+	raft  raftCache
+	sizes recordSizes
 }
 
 // New returns a server. Its owner has to call Run.

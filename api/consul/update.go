@@ -369,7 +369,7 @@ func (s *Server) commitUpdate(ctx context.Context, updates ...*update) error {
 // renewLease renews a lease that was read after the request began. If its next seq is used
 // already, another renewal was committed since, which extends the lease just as well.
 func (s *Server) renewLease(l *lease.Lease) error {
-	result := s.renewals.RenewAndWait(s.node, api.Renewal{NS: l.NS, ID: l.ID, Epoch: l.Epoch, Seq: l.Seq + 1})
+	result := new(api.RenewalWaiter).RenewAndWait(s.node, api.Renewal{NS: l.NS, ID: l.ID, Epoch: l.Epoch, Seq: l.Seq + 1})
 	if result.Err != nil {
 		return result.Err
 	}

@@ -91,10 +91,10 @@ func beatThroughMassDeath(b *testing.B, n *Node) (times []time.Duration) {
 	}
 	clients.Wait()
 	end := time.Now().Add(ttl + 2*time.Second)
-	var waiter api.RenewalWaiter
 	var mu sync.Mutex
 	for i := range survivors {
 		clients.Go(func() {
+			var waiter api.RenewalWaiter
 			id := fmt.Sprint("survivor", i)
 			epoch := grant(id, "", time.Minute)
 			time.Sleep(time.Until(firstDeath))

@@ -1,7 +1,6 @@
 package backend
 
 import (
-	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
@@ -62,29 +61,21 @@ func (r *RenewalResult) Accepted() bool {
 	return code == core.OK || code == core.Duplicate
 }
 
-// RenewalWaiter lets callers block until a renewal has its result. It reuses their channels, so that a
-// heartbeat allocates nothing. The zero value is ready, and safe for concurrent use.
+// RenewalWaiter lets one caller at a time block until a renewal has its result. Only its first renewal
+// allocates. The zero value is ready.
 type RenewalWaiter struct {
-	idle sync.Pool // of *resultChannel
-}
-
-// resultChannel passes one result at a time from a callback to a caller.
-type resultChannel struct {
 	results chan RenewalResult // capacity 1
 	send    func(RenewalResult)
 }
 
 // RenewAndWait is Renew for a caller that waits for the result. It returns within 2 s.
 func (w *RenewalWaiter) RenewAndWait(node Renewer, r Renewal) RenewalResult {
-	c, reused := w.idle.Get().(*resultChannel)
-	if !reused {
+	if w.results == nil {
 		results := make(chan RenewalResult, 1)
-		c = &resultChannel{results: results, send: func(result RenewalResult) { results <- result }}
+		w.results = results
+		w.send = func(result RenewalResult) { results <- result }
 	}
 
-	node.Renew(r, c.send)
-	result := <-c.results
-
-	w.idle.Put(c) // not deferred: after a panic, a result may still arrive
-	return result
+	node.Renew(r, w.send)
+	return <-w.results
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/conns"
@@ -48,7 +49,8 @@ type Loop struct {
 
 	access access.Cached // what is known of the last token
 
-	waited time.Duration // how long the node delayed this request on purpose; metrics leave that out
+	renewal backend.RenewalWaiter
+	waited  time.Duration // how long the node delayed this request on purpose; metrics leave that out
 
 	waits    waits
 	now      time.Time // when the last answer was ready
@@ -259,7 +261,7 @@ func (l *Loop) renewLease(dst []byte) (int, []byte, error) {
 		return 0, nil, err
 	}
 	b.Background = l.asked.background
-	renewed, waited, err := l.server.Renew(l.ns, l.id, b)
+	renewed, waited, err := l.server.Renew(&l.renewal, l.ns, l.id, b)
 	l.waited = waited
 	if err != nil {
 		return 0, nil, err

@@ -16,9 +16,9 @@ import (
 
 // Renew renews one lease, and returns within 2 s. waited is how long the node delayed the heartbeat
 // on purpose, even if it was refused.
-func (s *Service) Renew(ns, id string, b params.Beat) (renewed wire.Renewed, waited time.Duration, err error) {
+func (s *Service) Renew(w *backend.RenewalWaiter, ns, id string, b params.Beat) (renewed wire.Renewed, waited time.Duration, err error) {
 	renewal := backend.Renewal{NS: ns, ID: id, Epoch: b.Epoch, Seq: b.Seq, Wait: waitOf(b.Background)}
-	result := s.Renewals.RenewAndWait(s.Node, renewal)
+	result := w.RenewAndWait(s.Node, renewal)
 	s.CountBeat(ns, b, &result)
 
 	switch {
@@ -101,7 +101,7 @@ func (s *Service) RenewBatch(ctx context.Context, who access.Caller, ns string, 
 // renewAll commits a batch. For an empty one it only checks that there is a leader.
 func (s *Service) renewAll(ctx context.Context, ns string, beats registry.Beats, wait backend.Wait) backend.RenewalResult {
 	if beats.Len() > 0 {
-		return s.Renewals.RenewAndWait(s.Node, backend.Renewal{NS: ns, Batch: beats, Wait: wait})
+		return new(backend.RenewalWaiter).RenewAndWait(s.Node, backend.Renewal{NS: ns, Batch: beats, Wait: wait})
 	}
 
 	if err := s.AwaitConsistency(ctx, backend.Leader); err != nil {

@@ -33,7 +33,6 @@ import (
 // Service performs the operations of one node. The transports embed it.
 type Service struct {
 	Node      backend.Node
-	Renewals  backend.RenewalWaiter
 	Access    *access.Guard
 	Limits    backend.Limits
 	Log       *slog.Logger

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
@@ -146,7 +147,7 @@ func (s *Leases) PostHeartbeat(ctx context.Context, r *exchange.Request) (exchan
 	}
 
 	b.Background = isBackground(r)
-	renewed, waited, err := s.Renew(r.NS, r.ID, b)
+	renewed, waited, err := s.Renew(new(backend.RenewalWaiter), r.NS, r.ID, b)
 	r.Start = r.Start.Add(waited) // metrics and logs leave the wait out
 	if err != nil {
 		return exchange.Response{}, err

@@ -32,7 +32,7 @@ func (c *session) vouchForLost(lost []endedLease) {
 		defer problem.LogPanic(c.logger(), "reporting a handover")
 		for ns, beats := range byNS {
 			// This fails only in an election or an overload, after which the cluster trusts no silence.
-			c.server.Renewals.RenewAndWait(c.server.Node, backend.Renewal{NS: ns, Batch: beats})
+			new(backend.RenewalWaiter).RenewAndWait(c.server.Node, backend.Renewal{NS: ns, Batch: beats})
 		}
 	})
 }
