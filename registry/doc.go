@@ -13,11 +13,11 @@
 //	tables    the records of incidents, jobs and drains
 //	query     lists and searches across these
 //
-// Readers ask a topic, as in r.Mail().Messages. Only commands write. They are declared here, so that
+// Readers ask a topic, as in r.Mail().Messages. Only commands write. This package declares them, so that
 // one function shows the order in which a command changes the topics.
 //
-// No package of the registry has I/O, a clock, a lock or a goroutine. It does not check names and
-// limits, which package api does, but no input makes it panic. Methods that only read may run concurrently.
+// No package of the registry has I/O, a clock, a lock or a goroutine. Package api checks names and limits.
+// The registry does not, but no input makes it panic. Methods that only read may run concurrently.
 //
 // # Files
 //
@@ -29,7 +29,7 @@
 //	result*.go, refusal.go         the results of commands
 //	digest.go                      the checksum that replicas compare
 //	flush*.go, load.go             write and read the records of the state DB
-//	renewals.go                    packs the renewals, which are no records, for a snapshot
+//	renewals.go                    packs the last heartbeat of each lease, for a snapshot
 //	restore.go                     continues from a backup
 //	retention.go, reach.go         the limits of the history, and how far back it goes
 //	usage.go                       what each kind of record takes on disk and in memory

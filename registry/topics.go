@@ -12,8 +12,11 @@ import (
 	"github.com/rollcall/rollcall/registry/tables"
 )
 
-// initTopics creates the topics. The order of the list is part of the rules and of the format of the
-// meta record, so a new topic goes at the end.
+// initTopics creates the topics that implement core.Topic. The order of the list is part of the rules and
+// of the format of the meta record, so a new topic goes at the end.
+//
+// The other topics are in no list: State.apply, Flush and Loaded call leases, history, locks and presence
+// by name, because the order of those calls matters.
 func (s *State) initTopics() {
 	s.mail = mail.New(&s.core, mailView{s}, mailView{s})
 	s.policy = policy.New(&s.core)

@@ -24,7 +24,10 @@ func FailingCommands() []registry.Command {
 // drawFailures returns commands that register an id, and may make it critical and let it fail.
 // They take effect if they are the first after revision.
 func drawFailures(t *rapid.T, revision uint64) []registry.Command {
-	ns, id, text := SomeNS.Draw(t, "ns"), SomeID.Draw(t, "id"), rapid.SampledFrom([]string{"", "down"}).Draw(t, "text")
+	ns := SomeNS.Draw(t, "ns")
+	id := SomeID.Draw(t, "id")
+	text := rapid.SampledFrom([]string{"", "down"}).Draw(t, "text")
+
 	return []registry.Command{
 		&registry.Grant{NS: ns, ID: id, TTL: 1000},
 		&registry.Patch{NS: ns, ID: id, Epoch: revision + 1, State: new(lease.Draining), Check: &lease.CheckResult{Critical: true, Output: text}},
@@ -220,12 +223,17 @@ func DrawPing(t *rapid.T) registry.Command {
 	c := &registry.Ping{NS: SomeNS.Draw(t, "ns"), ID: SomeID.Draw(t, "id"), TTL: rapid.SampledFrom([]uint32{0, 0, 500, 3000}).Draw(t, "ttl"), DefaultTTL: 1000}
 	if rapid.Bool().Draw(t, "names values") {
 		spec := someSpec.Draw(t, "spec")
-		c.Address, c.Port, c.Tags, c.Meta.Set = &spec.Address, &spec.Port, &spec.Tags, spec.Meta
+		c.Address = &spec.Address
+		c.Port = &spec.Port
+		c.Tags = &spec.Tags
+		c.Meta.Set = spec.Meta
 		if rapid.Bool().Draw(t, "names service") {
 			c.Service = &spec.Service
 		}
 	}
-	if c.Failed = rapid.IntRange(0, 4).Draw(t, "failed") == 4; c.Failed {
+
+	c.Failed = rapid.IntRange(0, 4).Draw(t, "failed") == 4
+	if c.Failed {
 		c.Reason = "exit code 1"
 	}
 	return c

@@ -36,7 +36,10 @@ func (b *PingBench) Commit(commands ...registry.Command) registry.Outcome {
 
 // Ping pings the id job, and returns the result and the types of the events.
 func (b *PingBench) Ping(c registry.Ping) (registry.Result, string) {
-	c.NS, c.ID, c.DefaultTTL = "ns", "job", 5000
+	c.NS = "ns"
+	c.ID = "job"
+	c.DefaultTTL = 5000
+
 	out := b.Commit(&c)
 	var types []string
 	for _, ev := range out.Events {
