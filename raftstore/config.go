@@ -42,7 +42,7 @@ type Config struct {
 	ElectAtOnce bool
 
 	// Protect lists the rules by which this node decides whether a silent lease may end,
-	// see registry.Replica.Protect.
+	// see expiry.Tracker.Protect.
 	Protect []expiry.Protection
 
 	// OnApply is called with the outcome of each entry, in order, under the write lock

@@ -39,7 +39,7 @@ type Config struct {
 	// the revision of the oldest kept event. kept is false if an event after that revision
 	// is no longer kept.
 	Log func(after uint64, limit int) (events []history.Event, oldest uint64, kept bool)
-	// Sift is State.FilterEvents, which skips most events that a subscription does not match.
+	// Sift is history.Reader.FilterEvents, which skips most events that a subscription does not match.
 	// Without it, a subscription that is behind the ring reads every event from Log.
 	Sift func(sv *history.BlockFilter, after uint64, limit int) (events []history.Event, upTo uint64, kept bool)
 	// Revision returns a revision that the registry has applied. Log must know

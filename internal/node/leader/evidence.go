@@ -47,7 +47,7 @@ func (l *Loop) gatherEvidence() evidence {
 }
 
 // countTime lets lease time count until the next tick, or suspends it and returns what is missing.
-// The replica knows how long a commit may take, see [registry.Replica.ObserveCommits].
+// The tracker knows how long a commit may take, see [expiry.Tracker.ObserveCommits].
 func (e evidence) countTime(r *registry.Replica, mono time.Duration) (missing error) {
 	switch {
 	case !e.open:

@@ -82,7 +82,7 @@ func (b OwnerMail) Waits(owner string, want int) {
 	}
 }
 
-// MessageCharge is the charge for a message or copy of toOwner and toRoom.
+// MessageCharge is the charge for a message or copy of ToOwner and ToRoom.
 const MessageCharge = 10 + mail.ChargeOverhead
 
 func SentBy(sender string, c *registry.Deliver) *registry.Deliver {
