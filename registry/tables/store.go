@@ -8,6 +8,7 @@ package tables
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"strings"
 
 	"github.com/rollcall/rollcall/registry/core"
@@ -48,6 +49,9 @@ type Reader struct {
 	tables map[uint8]*table
 	count  uint64 // of all records
 	values int    // bytes of all values
+
+	// changes is allocated by itself, so that a Position does not keep a replaced replica alive.
+	changes *[math.MaxUint8 + 1]changeLog
 }
 
 // Store is the state of the topic, and a core.Topic.
@@ -70,7 +74,7 @@ type table struct {
 // New returns an empty store.
 func New(shared *core.State) *Store {
 	return &Store{
-		Reader:    Reader{core: shared, tables: map[uint8]*table{}},
+		Reader:    Reader{core: shared, tables: map[uint8]*table{}, changes: new([math.MaxUint8 + 1]changeLog)},
 		unflushed: map[Key]bool{},
 	}
 }
@@ -157,6 +161,7 @@ func (s *Store) Put(r Record) {
 	}
 	s.bytes += record.Overhead + len(r.NS) + len(r.Name) + len(r.Value)
 	s.core.Sum += s.set(r)
+	s.changes[r.Table].add(r.Key)
 }
 
 // set stores or deletes a record in memory, and returns the change of the digest.
