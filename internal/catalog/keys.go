@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // RecordNS returns the namespace of the records and timers that belong to the namespace ns.
@@ -42,7 +43,7 @@ const PartClosedPort = "closed-port"
 const AdviceClosedPort = "start the agent with --consul-token-file and give its programs that token, or with --insecure to let everybody who reaches the port write"
 
 // MachineID returns the id of the lease that the agent of a node holds.
-func MachineID(node string) string { return "agent:" + strings.ToLower(node) }
+func MachineID(node string) string { return lease.MachinePrefix + strings.ToLower(node) }
 
 // MachineName returns the name of the machine whose agent has an id, or "".
 func MachineName(id string) string {

@@ -7,32 +7,22 @@ import (
 
 // Traits has the facts about a lease on which the health of its service depends.
 type Traits struct {
-	State     lease.State // 0 for no lease
-	Critical  bool
-	Pinged    bool
-	Owned     bool
-	Contends  bool
-	Addressed bool // it has an address or a port
+	State    lease.State // 0 for no lease
+	Critical bool
+	lease.Marks
 }
 
-func traitsOf(state lease.State, addressed bool, relations *lease.Relations) Traits {
-	return Traits{
-		State:     state,
-		Critical:  relations.Check.Critical,
-		Pinged:    relations.Pinged,
-		Owned:     relations.Owner != "",
-		Contends:  relations.Contends,
-		Addressed: addressed,
-	}
+func traitsOf(id string, state lease.State, addressed bool, relations *lease.Relations) Traits {
+	return Traits{State: state, Critical: relations.Check.Critical, Marks: relations.Marks(id, addressed)}
 }
 
 // packedTraits returns the traits of a lease with these details, which may be empty.
-func packedTraits(d lease.Details, state lease.State, port uint16, hasRelations bool) Traits {
+func packedTraits(id string, d lease.Details, state lease.State, port uint16, hasRelations bool) Traits {
 	var relations lease.Relations
 	if hasRelations {
 		relations = d.Relations()
 	}
-	return traitsOf(state, port != 0 || d.HasAddress(), &relations)
+	return traitsOf(id, state, port != 0 || d.HasAddress(), &relations)
 }
 
 // Outline is the part of a lease that a Change has.
@@ -41,6 +31,14 @@ type Outline struct {
 	Service         string
 	Epoch, Revision uint64
 	GrantedAt       int64 // Unix milliseconds
+}
+
+// Kind returns the kind of the lease, or 0 if there is none.
+func (o *Outline) Kind(id string) lease.Kind {
+	if o.State == 0 {
+		return 0
+	}
+	return lease.KindOf(id, o.Service, o.Marks)
 }
 
 // Change is an event or an end record without the addresses, tags and texts. Its strings share the
@@ -89,14 +87,14 @@ func (e KeptEvent) Read(ch *Change) {
 	kind, carried, presence := cutFlags(&c)
 
 	if carried&eventLease != 0 {
-		outlineSpec(&c, &ch.After)
+		outlineSpec(&c, ch.ID, &ch.After)
 		outlineLease(&c, ch, &ch.After)
 	}
 
 	if carried&eventSameSpec != 0 {
 		ch.Before = ch.After
 	} else if carried&eventBefore != 0 {
-		outlineSpec(&c, &ch.Before)
+		outlineSpec(&c, ch.ID, &ch.Before)
 	}
 	if carried&eventBefore != 0 {
 		outlineLease(&c, ch, &ch.Before)
@@ -114,7 +112,7 @@ func (e KeptEvent) Read(ch *Change) {
 }
 
 // outlineSpec reads what lease.AppendSpec wrote.
-func outlineSpec(c *record.Cutter, o *Outline) {
+func outlineSpec(c *record.Cutter, id string, o *Outline) {
 	o.Service = c.Text()
 	address := c.Text()
 	port := c.Uvarint()
@@ -131,7 +129,7 @@ func outlineSpec(c *record.Cutter, o *Outline) {
 	}
 
 	addressed := address != "" || port%lease.PortWithRelations != 0
-	o.Traits = traitsOf(0, addressed, &relations)
+	o.Traits = traitsOf(id, 0, addressed, &relations)
 }
 
 // outlineLease reads what Event.appendLease wrote.
@@ -170,7 +168,7 @@ func (e KeptEnd) Read(ch *Change) {
 		ID:       end.ID,
 		At:       end.At,
 		Before: Outline{
-			Traits:    packedTraits(end.Details, lease.Alive, end.Port, end.Details != ""),
+			Traits:    packedTraits(end.ID, end.Details, lease.Alive, end.Port, end.Details != ""),
 			Service:   end.Service,
 			Epoch:     end.Epoch,
 			Revision:  end.Epoch,

@@ -134,7 +134,7 @@ func (s *Snapshot) copyLeases(r *Reader) (more bool) {
 			Epoch:     l.Epoch,
 			GrantedAt: l.Granted,
 			Service:   s.serviceOf(r, l.Group),
-			Traits:    packedTraits(l.Packed.Details(), l.State, l.Port, l.HasRelations()),
+			Traits:    packedTraits(l.ID(), l.Packed.Details(), l.State, l.Port, l.HasRelations()),
 			Changed:   l.Revision != l.Epoch,
 		})
 	}
