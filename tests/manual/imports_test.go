@@ -130,6 +130,7 @@ internal/tools/clustertest: internal/localcluster
 internal/tools/proxytest: internal/tools/clustertest
 internal/tools/lab: internal/tools/* internal/localcluster api/wire
 internal/tools/backdate: raftstore raftstore/datadir registry
+internal/tools/viewbench: api/wire internal/localcluster
 internal/tools/nemesis: internal/tools/* internal/localcluster api api/wire clientsdk internal/membership raftstore internal/sdk/*
 internal/cli/exit internal/cli/render: api/wire
 internal/cli/flagparse: internal/cli/*
