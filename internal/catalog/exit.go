@@ -11,7 +11,7 @@ import (
 // leaves, so it reaches the end record through nodes of any version.
 const MetaExit = "rollcall_exit"
 
-// Exit says why a lease leaves cleanly although nobody has stopped its instance. It is empty for any other end.
+// Exit says why a lease leaves cleanly. Without one, a server was stopped, and batch work has finished.
 type Exit string
 
 // The values of Exit. They are stored in end records, so their texts must not change.
@@ -24,10 +24,15 @@ const (
 	ExitRecycled Exit = "recycled"
 	// ExitRetired says that the instance was removed from its agent's file, and will not return.
 	ExitRetired Exit = "retired"
+	// ExitStopped says that rollcall run was asked to stop a command without an address.
+	ExitStopped Exit = "stopped"
 )
 
 // IsSuccess reports whether the instance has done its work.
 func (x Exit) IsSuccess() bool { return x == ExitFinished || x == ExitRemoved }
+
+// IsEndOfWork reports whether the instance has ended by itself.
+func (x Exit) IsEndOfWork() bool { return x.IsSuccess() || x == ExitRecycled }
 
 // WithExit returns a copy of the service that has an exit in its meta. The other pairs are dropped if a lease
 // could not hold them all.

@@ -154,6 +154,7 @@ func (s *subject) follow(t *transition) {
 	if t.stopsLast {
 		s.noteStop(t)
 	}
+	s.noteDeparture(t)
 	s.followCheck(t, had)
 	s.followAbsence(t)
 

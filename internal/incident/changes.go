@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 )
@@ -9,6 +10,7 @@ import (
 // note whenever it has worked on a subject, and note compares the record with its last look at it.
 type changes struct {
 	records map[uint64]*record // by id; nil for a hidden record that was dropped
+	logs    map[key]*PhaseLog
 
 	// postponed has the subjects whose records have changed only in what is not essential. They wait for a step with
 	// free space, so that a mass death does not write a record for each instance.
@@ -71,10 +73,10 @@ func (c *changes) add(r *record) { c.records[r.id] = r }
 // drop has a record deleted with the coming step.
 func (c *changes) drop(r *record) { c.records[r.id] = nil }
 
-func (c *changes) any() bool { return len(c.records) > 0 }
+func (c *changes) any() bool { return len(c.records)+len(c.logs) > 0 }
 
 // areFull reports whether the coming step has reached a limit. 0 means no limit.
-func (c *changes) areFull(limit int) bool { return limit > 0 && len(c.records) >= limit }
+func (c *changes) areFull(limit int) bool { return limit > 0 && len(c.records)+len(c.logs) >= limit }
 
 func (c *changes) anyPostponed() bool { return len(c.postponed) > 0 }
 
@@ -107,4 +109,14 @@ func (c *changes) take() (changed []*Incident, dropped []uint64) {
 
 	clear(c.records)
 	return changed, dropped
+}
+
+// takeLogs is take for the logs of phases.
+func (c *changes) takeLogs() []*PhaseLog {
+	logs := slices.SortedFunc(maps.Values(c.logs), func(a, b *PhaseLog) int {
+		return cmp.Or(cmp.Compare(a.NS, b.NS), cmp.Compare(a.Name(), b.Name()))
+	})
+
+	clear(c.logs)
+	return logs
 }

@@ -33,15 +33,15 @@ func (l spanLog) with(s spans.Span) spanLog {
 	return l
 }
 
-// span returns the time of an outage. If its incident was only just dismissed, it ends with that, at endedAt.
-func (o *Outage) span(endedAt wire.Time) spans.Span {
-	return spans.Span{From: int64(o.Since), To: int64(cmp.Or(o.EndedAt, endedAt, Ongoing))}
+// span returns the time of an outage. That of a dismissed one lasts until the leader has said how it continues.
+func (o *Outage) span() spans.Span {
+	return spans.Span{From: int64(o.Since), To: int64(cmp.Or(o.BackAt, o.EndedAt, Ongoing))}
 }
 
 // pastOutages returns the outages before the latest. An earlier release has kept only one of them.
 func pastOutages(past spanLog, earlier Outage) spanLog {
 	if len(past.Spans) == 0 && earlier.Since != 0 {
-		return spanLog{Spans: []spans.Span{earlier.span(0)}, Forgotten: int64(earlier.Since)}
+		return spanLog{Spans: []spans.Span{earlier.span()}, Forgotten: int64(earlier.Since)}
 	}
 	return past
 }
@@ -57,7 +57,7 @@ func (in *Incident) Outages() (known, unknown []spans.Span) {
 	}
 
 	past := pastOutages(in.Past, in.Earlier)
-	return append(slices.Clone(past.Spans), in.Outage.span(in.EndedAt)), []spans.Span{{From: int64(in.Since), To: past.Forgotten}}
+	return append(slices.Clone(past.Spans), in.Outage.span()), []spans.Span{{From: int64(in.Since), To: past.Forgotten}}
 }
 
 // A declared instance has its failures to itself, so its service gets no incident even if it was the only one. The

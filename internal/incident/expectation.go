@@ -29,6 +29,10 @@ func (e *Engine) Expect(x wire.Expectation, current State) {
 	s.touch()
 }
 
+// DeclaredUntil says that the calls of Expect and Withdraw show the expectations of a time, which may be ahead of the
+// engine's clock.
+func (e *Engine) DeclaredUntil(at wire.Time) { e.declarationsReadAt = e.clockAt(at) }
+
 // Withdraw deletes an expectation.
 func (e *Engine) Withdraw(ns string, about wire.Subject) {
 	s := e.subjects[keyOf(ns, about)]

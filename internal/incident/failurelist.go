@@ -207,7 +207,7 @@ func (e *Engine) newFailure(c *Change, cause string) Failure {
 func (e *Engine) failureOf(id, cause string, l Lease, d *Details) Failure {
 	m := d.Member(id, l.Service)
 	f := Failure{Failure: wire.Failure{
-		ID: m.ID, Cause: cause, At: e.wall(e.now), Count: 1,
+		ID: m.ID, Cause: cause, At: e.wallNow(), Count: 1,
 		Service: m.Service, Machine: m.agent(), Host: m.Host, Tags: m.Tags, RunsOn: m.Machine,
 	}}
 

@@ -63,7 +63,7 @@ func (k *Kill) key() key { return key{k.change.NS, wire.SubjectInstance, k.chang
 
 func (k *Kill) isSilenced(e *Engine) bool {
 	c := &k.change
-	return e.silences.ofMember(c.NS, c.Details.Member(c.ID, c.Before.Service)) > e.wall(e.now)
+	return e.silences.ofMember(c.NS, c.Details.Member(c.ID, c.Before.Service)) > e.wallNow()
 }
 
 // fate returns expiry.FateKilled if the takeover is a failure, and expiry.FatePending if it may become one.

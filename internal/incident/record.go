@@ -232,6 +232,7 @@ func (s *subject) endWith(how ending) {
 	r.lacks = &Lacks{Names: r.lacks.Names}
 	r.comeback = comeback{}
 
+	s.retireAfter(r)
 	s.previous = r.past()
 	s.engine.changes.add(r)
 }

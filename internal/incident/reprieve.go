@@ -96,7 +96,7 @@ func (s *subject) endOfSilencedMiss(o *Outage) wire.Time {
 
 // rememberEnded notes the ends of the silences that are gone from e.silences, or were cut short. It forgets old ones.
 func (e *Engine) rememberEnded(before silences) {
-	now := e.wall(e.now)
+	now := e.wallNow()
 	maps.DeleteFunc(e.endedSilences, func(_ key, end wire.Time) bool { return now-end > endedSilenceMS })
 
 	for k, until := range before {

@@ -37,11 +37,12 @@ const (
 //	expect service web min=3  also tolerate= and grace=; withdraw service web
 //	silence any db1 2h
 //	ttl 1m                    of later leases; after unrenewed, they send no heartbeat
-//	clock -1h                 the wall clock steps
+//	clock -1h                 the wall clock steps; pause 40s is the same, for a time without a leader
 //	dismiss                   all open incidents
 //	open: A, B                the open incidents with their causes, and healthy/wanted; ended: has the others
 //	news: A, B                what has been stamped since the last such step
 //	paged: A, B               likewise, of outages
+//	phases: A, B              the logged phases
 type player struct {
 	*incidenttest.World
 	told, paged incident.Step
@@ -65,7 +66,7 @@ func (p *player) play(step string) {
 		return
 	}
 	switch verb {
-	case "open:", "ended:", "news:", "paged:":
+	case "open:", "ended:", "news:", "paged:", "phases:":
 		if got := strings.Join(p.observe(verb), ", "); got != rest {
 			p.Fatalf("after %v, %s\n got %q\nwant %q", time.Duration(p.Wall-incidenttest.Dawn)*time.Millisecond, verb, got, rest)
 		}
@@ -76,7 +77,7 @@ func (p *player) play(step string) {
 	case "silence":
 		d, _ := time.ParseDuration(args[2])
 		p.Silence(args[0], args[1], d.Milliseconds())
-	case "clock":
+	case "clock", "pause":
 		d, _ := time.ParseDuration(args[0])
 		p.Wall += d.Milliseconds()
 		p.MustApply()
@@ -131,7 +132,7 @@ func (p *player) playVerb(verb, id string) {
 	case "keep":
 		p.MustApply(ledger.KeepDrain(ns, id, &wire.Drain{ID: id}))
 		return
-	case "finish", "finish-rm", "recycle", "retire":
+	case "finish", "finish-rm", "recycle", "retire", "stop":
 		p.playExit(exits[verb], id)
 		return
 	default:
@@ -167,6 +168,10 @@ func parseExpectation(args []string) wire.Expectation {
 }
 
 func (p *player) observe(what string) (list []string) {
+	if what == "phases:" {
+		return p.observePhases()
+	}
+
 	s := p.Snapshot()
 	ended := slices.Clone(s.Ended)
 	slices.Reverse(ended)
@@ -233,7 +238,15 @@ func run(t *testing.T, script string) {
 	if !slices.ContainsFunc([]string{"expect", "silence", "dismiss", "keep"}, func(verb string) bool { return strings.Contains(script, verb) }) {
 		ways = append(ways, "before the first step") // readers then get only incidents, and nothing that people declare
 	}
+	runIn(t, script, ways)
+}
 
+// runWithLeader is run for a script that observes what only a leader stores.
+func runWithLeader(t *testing.T, script string) {
+	runIn(t, script, []string{"steady", "failovers", "late", "lossy"})
+}
+
+func runIn(t *testing.T, script string, ways []string) {
 	for _, way := range ways {
 		t.Run(way, func(t *testing.T) {
 			p := &player{World: incidenttest.NewWorld(t, registry.Retention{})}

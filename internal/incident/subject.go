@@ -19,6 +19,7 @@ type subject struct {
 	checks     checks
 	deploys    deploys
 	lacks      Lacks
+	departure  departure // since the last evaluation
 
 	// What people and other sources have stated.
 	declaration declaration
@@ -61,10 +62,10 @@ func (s *subject) learn(t *transition) {
 // now returns the time of the engine's clock.
 func (s *subject) now() int64 { return s.engine.now }
 
-// wall converts a time of the engine's clock.
-func (s *subject) wall(at int64) wire.Time { return s.engine.wall(at) }
+// wall converts the time of something that has happened from the engine's clock.
+func (s *subject) wall(at int64) wire.Time { return s.engine.clock.past(at) }
 
-func (s *subject) wallNow() wire.Time { return s.wall(s.now()) }
+func (s *subject) wallNow() wire.Time { return s.engine.wallNow() }
 
 // step returns the stamp for what happens now.
 func (s *subject) step() Step { return s.engine.progress.Step + 1 }
@@ -86,7 +87,7 @@ func (s *subject) forgetIfIdle() (next int64) {
 // isInUse reports whether the subject has anything to remember besides its previous incident.
 func (s *subject) isInUse() bool {
 	switch {
-	case s.record != nil, s.isDirty, s.checks.any():
+	case s.record != nil, s.isDirty, s.checks.any(), s.phase().Kind != "":
 		return true
 	case s.finding != nil: // it has ended, or else it would have a record
 		return false

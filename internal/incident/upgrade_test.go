@@ -135,7 +135,9 @@ func sharedFields(t *testing.T, records []tables.Record) map[string]any {
 		delete(memo, "regained_at")
 		delete(memo, "unsure_at")
 		delete(servers, "heard_at")
-		delete(fields, "comeback") // each leader computes it
+		outage, _ := fields["outage"].(map[string]any)
+		delete(outage, "back_at")
+		delete(fields, "comeback") // each leader computes these
 		incidents[r.Name] = fields
 	}
 	return incidents

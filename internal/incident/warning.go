@@ -348,7 +348,7 @@ func (d *deploys) follow(s *subject, t *transition) {
 
 // isCleanStop reports whether an instance was stopped. The end of a container's work is no stop.
 func isCleanStop(s *subject, t *transition) bool {
-	if t.after.State != Absent || t.change.Details.Exit != "" && !t.change.retires() {
+	if t.after.State != Absent || t.change.Details.Exit.IsEndOfWork() {
 		return false
 	}
 	return t.before.State != Critical && !s.listsCritical(t.change.ID)

@@ -16,4 +16,5 @@ const (
 	RunHeartbeats uint8 = 10 // the last heartbeats of a job's runs
 	Startups      uint8 = 11 // a program that has never passed its check
 	Coverage      uint8 = 12 // for which times the incidents are complete
+	Phases        uint8 = 13 // when a subject was down without an open incident, or did not have to run
 )

@@ -23,6 +23,7 @@ var stored = map[string]string{
 	"RunHeartbeats": "10",
 	"Startups":      "11",
 	"Coverage":      "12",
+	"Phases":        "13",
 }
 
 func TestNumbersKeepTheirStoredValues(t *testing.T) {

@@ -45,10 +45,15 @@ func (w finishWatch) sawSignal() bool {
 	return len(w.signals) > 0
 }
 
-// runAndNoteFinish calls run, which runs CMD, and sets c.finished. A lease without an address is batch work anyway.
+// runAndNoteFinish calls run, which runs CMD, and sets c.exit. The cluster takes the plain end of a lease with an
+// address for a stop, and that of any other for finished work. So only the opposite needs to be said.
 func (c *runCommand) runAndNoteFinish(reg *clientsdk.Registration, run func() (int, error)) (int, error) {
 	if reg.Address == "" && reg.Port == 0 {
-		return run()
+		code, err := run()
+		if c.askedToStop && c.failure == "" && reg.Service != "" {
+			c.exit = catalog.ExitStopped
+		}
+		return code, err
 	}
 
 	watch := newFinishWatch()
@@ -59,14 +64,15 @@ func (c *runCommand) runAndNoteFinish(reg *clientsdk.Registration, run func() (i
 		return code, err
 	}
 
-	c.finished = !c.askedToStop && !c.hadTerminal && !watch.sawSignal()
+	if !c.askedToStop && !c.hadTerminal && !watch.sawSignal() {
+		c.exit = catalog.ExitFinished
+	}
 	return code, nil
 }
 
-// markFinished tells the cluster that the lease is about to leave because its work is done, so that
-// its service is not missed.
-func (c *runCommand) markFinished(ctx context.Context, lease *clientsdk.Lease) {
-	meta := map[string]string{catalog.MetaExit: string(catalog.ExitFinished)}
+// markExit tells the cluster why the lease is about to leave.
+func (c *runCommand) markExit(ctx context.Context, lease *clientsdk.Lease) {
+	meta := map[string]string{catalog.MetaExit: string(c.exit)}
 
 	_, err := lease.Update(ctx, clientsdk.MergeMeta(meta))
 	if errors.Is(err, wire.CodeInvalidRequest) { // the meta is full
@@ -74,6 +80,6 @@ func (c *runCommand) markFinished(ctx context.Context, lease *clientsdk.Lease) {
 	}
 
 	if err != nil && !errors.Is(err, clientsdk.ErrNotHeld) && ctx.Err() == nil {
-		fmt.Fprintf(c.errOut, "rollcall: the cluster takes the end of the command for a stop: %v\n", err)
+		fmt.Fprintf(c.errOut, "rollcall: cannot tell the cluster that the command has %s: %v\n", c.exit, err)
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/supervise"
@@ -45,7 +46,7 @@ type runCommand struct {
 
 	reportRestart bool
 
-	finished bool // CMD has done its work; see runAndNoteFinish
+	exit catalog.Exit // see runAndNoteFinish
 }
 
 func newRunCmd() *cobra.Command {
@@ -312,8 +313,8 @@ func (c *runCommand) giveLeaseBack(lease *clientsdk.Lease) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
 
-	if c.finished {
-		c.markFinished(ctx, lease)
+	if c.exit != "" {
+		c.markExit(ctx, lease)
 	}
 
 	var (

@@ -73,10 +73,14 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 		IsDevice:      f.isDevice,
 		ExpectsReturn: f.expectsReturn,
 		Fate:          f.fateOf,
+		AwaitsRun:     f.awaitsRun,
 	})
 	f.applied = new(ledger.Snapshot)
 	for _, in := range slices.Concat(stored.Ended, stored.Records) {
 		f.engine.Restore(in)
+	}
+	for _, log := range stored.Phases {
+		f.engine.RestorePhases(log)
 	}
 	snapshot := TakeSnapshot(f.view)
 	f.agents, f.startups = newAgents(snapshot), startups{}
@@ -343,6 +347,12 @@ func (f *follower) nextRun(ns, id string, after wire.Time) (due, deadline wire.T
 	return job.Load(f.view, ns, id).NextRun(after)
 }
 
+// awaitsRun implements incident.Config.AwaitsRun.
+func (f *follower) awaitsRun(ns, id string) bool {
+	j := job.Load(f.view, ns, id)
+	return j.Exists() && !j.IsPaused()
+}
+
 func (f *follower) stateOf(ns, id string) (state incident.State) {
 	f.view(func(r *registry.Replica, _ time.Duration) {
 		l, _ := r.Leases().Get(ns, id)
@@ -356,6 +366,7 @@ func (f *follower) stateOf(ns, id string) (state incident.State) {
 
 // declare passes on the expectations that have changed.
 func (f *follower) declare(s *ledger.Snapshot, now wire.Time, stateOf func(ns, id string) incident.State) {
+	f.engine.DeclaredUntil(now)
 	if !sameSlice(s.Expectations, f.applied.Expectations) {
 		stays := make(map[wire.Expectation]bool, len(f.applied.Expectations))
 		for _, x := range f.applied.Expectations {

@@ -195,6 +195,13 @@ func (s *Snapshot) Commit(r incident.Result, next Cursor) *registry.WriteInciden
 	for _, id := range r.Dropped {
 		c.Records = append(c.Records, newRecord(tables.OpenIncidents, "", idName(id), nil))
 	}
+	for _, log := range r.Logs {
+		var value any // nil deletes the record
+		if len(log.Phases) > 0 {
+			value = log
+		}
+		c.Records = append(c.Records, newRecord(tables.Phases, log.NS, log.Name(), value))
+	}
 	return c
 }
 

@@ -32,6 +32,7 @@ type Snapshot struct {
 	Expectations []wire.Expectation         // by namespace and subject
 	Silences     []wire.Silence             // by namespace and name; some may be over, or planned: see package calendar
 	Startups     []Startup                  // by namespace and id; some may have expired
+	Phases       []*incident.PhaseLog       // by namespace and name
 	Receivers    map[string]json.RawMessage // see SetReceiver
 
 	// Records has the open incidents as they are stored: with hidden ones, and those that were only just dismissed.
@@ -173,6 +174,7 @@ type decodedTables struct {
 	startups      table[Startup]
 	receivers     table[json.RawMessage]
 	coverage      table[coverage]
+	phases        table[*incident.PhaseLog]
 }
 
 // NewReader returns a reader of a replica.
@@ -201,8 +203,9 @@ func (d *decodedTables) snapshot() *Snapshot {
 		d.startups.read(r, tables.Startups)
 		d.receivers.read(r, tables.Receivers)
 		d.coverage.read(r, tables.Coverage)
+		d.phases.read(r, tables.Phases)
 	})
-	if d.cursor.changed || d.open.changed || d.history.changed || d.dismissals.changed || d.coverage.changed ||
+	if d.cursor.changed || d.open.changed || d.history.changed || d.dismissals.changed || d.coverage.changed || d.phases.changed ||
 		d.expectations.changed || d.silences.changed || d.startups.changed || d.receivers.changed || !mark.SameReplica(d.last.mark) {
 		d.last = d.update(*d.last)
 		d.last.mark = mark
@@ -241,6 +244,9 @@ func (d *decodedTables) update(s Snapshot) *Snapshot {
 	}
 	if d.startups.decode(byKey) {
 		s.Startups, s.startups = d.startups.values(), d.startups.entries
+	}
+	if d.phases.decode(byKey) {
+		s.Phases = d.phases.values()
 	}
 	if d.coverage.decode(byKey) {
 		if s.coverage = (entry[coverage]{}); len(d.coverage.entries) > 0 {
