@@ -62,7 +62,7 @@ type Incident struct {
 	Service string  `json:"service,omitempty"` // the subject, or the service that it belongs to
 	Cause   string  `json:"cause"`             // of its beginning; it never changes
 	Summary string  `json:"summary"`           // one sentence: what is wrong, or how it ended
-	// Advice names the commands that end the incident of a stopped service, or that free a blocked job.
+	// Advice names the commands that help with a stopped service, an unmet minimum or a blocked job.
 	Advice string `json:"advice,omitempty"`
 
 	// Thing is the subject as PathThings lists it.
@@ -81,6 +81,8 @@ type Incident struct {
 
 	Healthy int `json:"healthy"` // instances now, or at the end
 	Wanted  int `json:"wanted"`  // instances with which the subject has recovered
+	// Fleet says that the subject is a service of devices, and that Healthy and Wanted count those.
+	Fleet bool `json:"fleet,omitempty"`
 
 	Failures []Failure `json:"failures,omitempty"` // oldest first
 	Unlisted int       `json:"unlisted,omitempty"` // failures beyond those

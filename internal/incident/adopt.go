@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/lock"
 )
 
@@ -13,13 +14,19 @@ func SubjectOf(id string, l Lease) wire.Subject {
 	if k, member := groupOf("", id, l); member {
 		return wire.Subject{Kind: k.kind, Name: k.name}
 	}
-	switch machine := machineOf(id); {
-	case machine != "":
-		return wire.Subject{Kind: wire.SubjectMachine, Name: machine}
+	switch {
+	case l.Kind == lease.Machine:
+		return wire.Subject{Kind: wire.SubjectMachine, Name: machineOf(id)}
 	case l.Pinged:
 		return wire.Subject{Kind: wire.SubjectJob, Name: id}
 	}
 	return wire.Subject{Kind: wire.SubjectInstance, Name: id}
+}
+
+// MarksOf returns the marks of a lease that the API shows.
+func MarksOf(l *wire.Lease) lease.Marks {
+	spec := lease.Spec{Address: l.Address, Port: uint16(l.Port), Owner: l.Owner, Pinged: l.Pinged, Contends: l.Contends}
+	return spec.Marks(l.ID)
 }
 
 // FromWire returns the record of an open incident, without an ID and without stamps. It ends by evidence
@@ -33,6 +40,7 @@ func FromWire(w *wire.Incident) *Incident {
 
 	about := valueOf(w.Thing)
 	in.Device = about.Kind == thing.Device
+	in.Addressed = about.Kind == thing.Instance && w.Subject.Kind == wire.SubjectJob
 	if about.Kind == thing.Lock && about.Name != w.Subject.Name {
 		in.LockName = about.Name
 	}

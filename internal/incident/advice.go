@@ -1,13 +1,17 @@
 package incident
 
-import "github.com/rollcall/rollcall/api/wire"
+import (
+	"cmp"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
 
 // Advice names the commands that help with an open incident now. It is "" for most.
 func (in *Incident) Advice() string {
 	if in.IsOpen() && in.IsAboutRuns() {
 		return in.Failures[0].Advice
 	}
-	return in.adviseOnStop()
+	return cmp.Or(in.adviseOnStop(), in.adviseOnMinimum())
 }
 
 // IsAboutRuns reports whether the subject is a job that has had a bad run. Such an incident lists one failure.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // transition is a change as one subject sees it.
@@ -37,7 +38,22 @@ func (e *Engine) Apply(c *Change) {
 
 	own := e.subjects[key{c.NS, wire.SubjectInstance, c.ID}]
 	correctStates(c, own)
+	e.countJob(c)
 
+	// A lease leaves before it joins, so that it fills its own absence if it only changes its role in a service.
+	left, joined := otherServiceOf(c.NS, &c.Before), otherServiceOf(c.NS, &c.After)
+	if left != joined && left != (key{}) {
+		e.subject(left).followOther(&transition{change: *c, before: c.Before})
+	}
+	e.charge(c, own, cause)
+	if left != joined && joined != (key{}) {
+		e.subject(joined).followOther(&transition{change: *c, after: c.After})
+	}
+}
+
+// charge passes a change to the subject of its id, which may be nil, and to its service or lock. cause is the failure
+// that the change is, or "".
+func (e *Engine) charge(c *Change, own *subject, cause string) {
 	from, wasMember := groupOf(c.NS, c.ID, c.Before)
 	to, isMember := groupOf(c.NS, c.ID, c.After)
 
@@ -57,38 +73,27 @@ func (e *Engine) Apply(c *Change) {
 	}
 
 	// The lease may stay in its service or lock.
-	if from == to && wasMember && isMember {
+	if from == to && isMember {
 		e.subject(from).follow(&transition{
 			change: *c, before: c.Before, after: c.After, cause: cause,
 			chargesEnd: !expected, chargesCheck: !expected,
 		})
 		return
 	}
-	if from == to && wasMember == isMember && countAlike(&c.Before, &c.After) {
-		return
-	}
 
 	// Otherwise it leaves one, and joins another.
 	if wasMember {
 		e.subject(from).follow(&transition{change: c.asDeparture(), before: c.Before, cause: cause, chargesEnd: !expected})
-	} else if from != (key{}) && c.Before.State == Healthy {
-		e.subject(from).followOther(&transition{change: *c, before: c.Before})
 	}
-
 	if isMember {
 		e.subject(to).follow(&transition{change: *c, after: c.After, chargesCheck: !expected})
-	} else if to != (key{}) && c.After.State == Healthy {
-		e.subject(to).followOther(&transition{change: *c, after: c.After})
 	}
 }
-
-// countAlike reports whether two machines or pinged leases of a service count in the same way.
-func countAlike(a, b *Lease) bool { return a.State == b.State && a.isJob() == b.isJob() }
 
 // correctStates gives drained and held leases the states by which the rules go. own is the subject of the id, or nil.
 func correctStates(c *Change, own *subject) {
 	for _, l := range [...]*Lease{&c.Before, &c.After} {
-		if l.State == Idle && IsContender(c.ID, *l) { // it holds or waits all the same
+		if l.State == Idle && l.Kind == lease.Contender { // it holds or waits all the same
 			l.State = Healthy
 		}
 	}
@@ -115,7 +120,7 @@ func (e *Engine) lastHeard(c *Change) int64 {
 	}
 
 	heardAt := e.now - d.SilentMS
-	if machineOf(c.ID) != "" {
+	if c.Before.Kind == lease.Machine {
 		e.agentsHeard.put(c.NS, c.ID, heardAt, e.now)
 	}
 	return heardAt
@@ -124,7 +129,7 @@ func (e *Engine) lastHeard(c *Change) int64 {
 // follow applies a transition to the subject.
 func (s *subject) follow(t *transition) {
 	c := &t.change
-	s.noteRegistered()
+	s.raiseMakeup(ofRegistered)
 	s.learn(t)
 	t.crashed = isCrash(t)
 	t.heardAt = s.engine.lastHeard(c)

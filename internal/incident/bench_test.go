@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // BenchmarkThousandServices evaluates 1,000 services of 100 instances: they register, some or all of them expire,
@@ -92,7 +93,7 @@ func (e *estate) apply(instances int, changeOf func(incident.Lease) incident.Cha
 				e.pass(1)
 			}
 
-			c := changeOf(incident.Lease{State: incident.Healthy, Service: e.services[s], Addressed: true})
+			c := changeOf(incident.Lease{State: incident.Healthy, Kind: lease.Instance, Service: e.services[s], Addressed: true})
 			c.NS, c.ID = wire.DefaultNS, id
 			e.engine.Apply(&c)
 		}

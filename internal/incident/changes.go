@@ -35,7 +35,7 @@ func mayWait(before, after *contents) bool {
 // keepEssentials clears what may always wait: counts, and what follows from them.
 func (c *contents) keepEssentials() {
 	c.counts = counts{}
-	c.registered = false
+	c.counted = counted{}
 	c.lacks = nil
 	c.comeback = comeback{}
 	c.warning.keepEssentials()

@@ -5,7 +5,8 @@
 // Each rule has one file, with its own constants:
 //
 //  1. failure.go: what counts as a failure; takeover.go and kill.go say when a takeover does
-//  2. steadiness.go and stop.go: how many instances a subject needs, and when it is steady
+//  2. steadiness.go and stop.go: how many instances a subject needs, and when it is steady; makeup.go and fleet.go
+//     say what counts towards a minimum
 //  3. outage.go: when an outage begins, and when it pages
 //  4. recovery.go: when an outage ends, and how each page delays that
 //  5. warning.go: when a warning ends

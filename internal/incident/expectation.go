@@ -7,12 +7,13 @@ type declaration struct {
 	expected *wire.Expectation // nil without one
 	since    int64             // no shortage begins earlier
 	overdue  bool              // a shortage at the next evaluation gets no grace
+	fleet    string            // the service in which the declaration makes the id count as a device; see countAsDevice
 }
 
 // Expect declares an expectation, or replaces the one of its subject. For a machine or an instance,
-// current is the state of its lease. Its grace begins no earlier than CreatedAt; without that, and
+// current is its lease. Its grace begins no earlier than CreatedAt; without that, and
 // before Start, the grace is taken to be over.
-func (e *Engine) Expect(x wire.Expectation, current State) {
+func (e *Engine) Expect(x wire.Expectation, current Lease) {
 	p := policyOf(x.Subject.Kind)
 	switch {
 	case p.judgedByRuns: // it is never short: each run that it misses is a failure
@@ -23,9 +24,20 @@ func (e *Engine) Expect(x wire.Expectation, current State) {
 
 	s := e.subject(keyOf(x.NS, x.Subject))
 	if p.statedHealth {
-		s.setHealthy(current == Healthy)
+		s.setHealthy(current.State == Healthy)
 	}
-	s.declaration = declaration{expected: &x, since: e.clockAt(x.CreatedAt), overdue: x.CreatedAt == 0 && !e.started}
+
+	d := &s.declaration
+	d.expected = &x
+	d.since = e.clockAt(x.CreatedAt)
+	d.overdue = x.CreatedAt == 0 && !e.started
+
+	if p.takesMinimum {
+		e.censuses.attach(s)
+	}
+	if p.singleID {
+		s.countAsDevice(&Change{NS: s.ns, ID: s.name, After: current}, nil)
+	}
 	s.touch()
 }
 
@@ -41,17 +53,13 @@ func (e *Engine) Withdraw(ns string, about wire.Subject) {
 	}
 
 	s.declaration.expected = nil
+	e.censuses.detach(s)
+	s.countAsDevice(&Change{}, nil)
+
 	if policyOf(about.Kind).judgedByRuns && s.record != nil && s.record.hidden {
 		s.drop() // the job is retired, or else its next bad run is reported
 	}
 	s.touch()
-}
-
-// Tracks reports whether an id is declared or has an open incident. The engine gets the changes of a lease
-// with an owner only for such an id.
-func (e *Engine) Tracks(ns, id string) bool {
-	s := e.subjects[key{ns, wire.SubjectInstance, id}]
-	return s != nil && (s.isExpected() || s.record != nil)
 }
 
 // expectFinding expects a finding to be absent, so that its subject is short while it stands.

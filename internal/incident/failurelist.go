@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // maxSearched limits the failures of a long list that a search reads.
@@ -212,7 +213,7 @@ func (e *Engine) failureOf(id, cause string, l Lease, d *Details) Failure {
 	}}
 
 	f.Child = d.Parent != "" && f.Machine == ""
-	if IsContender(id, l) {
+	if l.Kind == lease.Contender {
 		f.Lock = strings.Clone(LockNameOf(id, d.LockName))
 	}
 	return f

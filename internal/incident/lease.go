@@ -1,12 +1,11 @@
 package incident
 
 import (
-	"regexp"
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/internal/protocol/lockname"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/lock"
 )
 
@@ -33,21 +32,24 @@ func Drained(service string) State {
 // Lease is what the rules need of every lease.
 type Lease struct {
 	State     State
+	Kind      lease.Kind
 	Service   string
-	Pinged    bool
-	Contends  bool // for a lock; see IsContender
+	Pinged    bool // pings renew it, so each of its ends is a run
 	Addressed bool // it has an address or a port, so it serves until it is stopped
-	Owned     bool // it belongs to an owner, so it counts for no service or lock; see Engine.Tracks
-	Device    bool // it belongs to an owner, but counts like any instance
+	// Device says that the lease has an owner, although its Kind is that of a lease without one. A watch counts such
+	// leases like any other.
+	Device    bool
 	GrantedAt wire.Time
 	// staysCritical marks a drained or held machine with a failed check. That begins no failure, and ends none.
 	staysCritical bool
+
+	Contends, Owned bool // only for KindOf, Serves and IsContender
 }
 
-// isJob reports whether the lease is pinged, and not listed in discovery.
-func (l *Lease) isJob() bool { return l.Pinged && !l.Addressed }
+// HasOwner reports whether the lease belongs to a person or a device; see Engine.Screen.
+func (l *Lease) HasOwner() bool { return l.Kind == lease.Device || l.Kind == lease.Presence }
 
-func (l *Lease) isDevice() bool { return l.Owned || l.Device }
+func (l *Lease) isDevice() bool { return l.HasOwner() || l.Device }
 
 // FailCheck notes that the agent of a machine reports a failed check, for which its lease does not drain.
 func (l *Lease) FailCheck(alive bool) {
@@ -109,26 +111,7 @@ type Change struct {
 	Details       Details // of After, or of Before if that has died or left
 }
 
-// clientContender matches the end of the ids under which the Go client contends for locks. The hexadecimal
-// ids of the other clients are left out, because an ordinary id that ends in a Unix time looks the same.
-var clientContender = regexp.MustCompile(`:[^:]*-[a-z2-7]{10}$`)
-
-// IsContender reports whether a lease holds a lock or waits for it. Leases that were granted below
-// rules level 4 lack the mark, and are recognized by their ids.
-func IsContender(id string, l Lease) bool {
-	if l.Contends {
-		return true
-	}
-	if l.Service != "" || l.Pinged {
-		return false
-	}
-
-	const suffix = len("-abcdefghij")
-	hasSuffix := len(id) > suffix && id[len(id)-suffix] == '-' // quicker than the patterns
-	return hasSuffix && (clientContender.MatchString(id) || lockname.IsPerRequest(id))
-}
-
-// machineOf returns the node name in the id of an agent's lease, or "".
+// machineOf returns the node name in the id of an agent's lease, or "". It is for ids whose lease is not at hand.
 func machineOf(id string) string { return catalog.MachineName(id) }
 
 // key identifies a subject. Machines, jobs and instances are all of the kind wire.SubjectInstance
@@ -162,16 +145,32 @@ func LeaseID(s wire.Subject) string {
 	return ""
 }
 
-// groupOf returns the service or the lock that a lease counts for, if there is one. A member can
-// replace other members; machines and jobs count only towards a declared minimum.
+// serviceKey returns the key of a service, or the zero key if the name is empty.
+func serviceKey(ns, name string) key {
+	if name == "" {
+		return key{}
+	}
+	return key{ns, wire.SubjectService, name}
+}
+
+// groupOf returns the service or the lock whose other members can replace a lease, if there is one.
 func groupOf(ns, id string, l Lease) (k key, member bool) {
 	switch {
-	case l.State == Absent || l.Owned:
+	case l.State == Absent:
 		return key{}, false
-	case IsContender(id, l):
+	case l.Kind == lease.Contender:
 		return key{ns, wire.SubjectLock, lock.Name(id)}, true
-	case l.Service == "":
-		return key{}, false
+	case l.Kind.Serves(l.Service) && !l.Pinged:
+		return serviceKey(ns, l.Service), true
 	}
-	return key{ns, wire.SubjectService, l.Service}, !l.Pinged && machineOf(id) == ""
+	return key{}, false
+}
+
+// otherServiceOf returns the service among whose others a lease counts, or the zero key; see members.others.
+func otherServiceOf(ns string, l *Lease) key {
+	isOther := l.Kind == lease.Machine || l.Kind == lease.Instance && l.Pinged
+	if !isOther || l.State != Healthy {
+		return key{}
+	}
+	return serviceKey(ns, l.Service)
 }

@@ -102,7 +102,7 @@ func TestManyNamespacesAreBounded(t *testing.T) {
 	e := incident.New(incident.Config{MaxOpen: 5})
 	e.Start(incident.Progress{})
 	for i := range 100 {
-		e.Apply(&incident.Change{NS: fmt.Sprint("run", i), ID: "app", Before: incident.Lease{State: incident.Healthy}, End: incident.Failed})
+		e.Apply(&incident.Change{NS: fmt.Sprint("run", i), ID: "app", Before: incident.Lease{State: incident.Healthy, Kind: lease.Instance}, End: incident.Failed})
 	}
 	open := e.Take(0).Changed
 	if rest := open[len(open)-1]; len(open) != 11 || rest.NS != ns || rest.Unlisted != 90 || len(rest.Failures) != 0 || rest.Reported == 0 {

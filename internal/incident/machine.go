@@ -7,6 +7,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const (
@@ -34,7 +35,7 @@ func (e *Engine) Locate(ns, id string, l Lease, d *Details) {
 
 // HostOf returns the host that a lease names, in lower case, or "". inMeta is its value of hostname.MetaKey.
 func HostOf(id string, l Lease, inMeta string) string {
-	if inMeta == "" && IsContender(id, l) {
+	if inMeta == "" && l.Kind == lease.Contender {
 		inMeta = contenderHost(id)
 	}
 	if len(inMeta) > maxHostBytes {
@@ -50,7 +51,8 @@ func (e *Engine) locateChange(c *Change) {
 		l = c.Before
 	}
 
-	if node := machineOf(c.ID); node != "" && l.Service == catalog.AgentService {
+	if l.Kind == lease.Machine && l.Service == catalog.AgentService {
+		node := machineOf(c.ID)
 		a := agentHost{name: strings.ToLower(cmp.Or(c.Details.Host, node))}
 		if c.After.State == Absent {
 			a.endedAt = e.now

@@ -35,10 +35,10 @@ func (e *Engine) ExpectNode(name string, n Node, now wire.Time) {
 
 	switch {
 	case n.Reached:
-		e.Expect(x, Healthy)
+		e.Expect(x, Lease{State: Healthy})
 	case n.Voter || n.Crashed || s.record != nil:
 		s.setNodeWarning(n.warning(name))
-		e.Expect(x, Absent)
+		e.Expect(x, Lease{})
 	default: // it may be an edge, or have been stopped on purpose
 		e.Withdraw(wire.DefaultNS, about)
 	}

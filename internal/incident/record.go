@@ -34,7 +34,7 @@ type contents struct {
 
 	adoptedID  uint64 // see Incident.AdoptedID
 	counts     counts
-	registered bool // only registered instances count towards the minimum, and no jobs
+	counted    counted
 	lacks      *Lacks
 	comeback   comeback
 	serviceLog *serviceLog

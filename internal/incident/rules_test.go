@@ -30,10 +30,6 @@ func TestRules(t *testing.T) {
 		"a job stands in for no instance": `
 			up cron-1; ping backup; expect service cron min=1; 1m; leave cron-1; 31s; news: service cron missing
 			leave backup; 25h; ping report; 1m; open: service cron missing 0/1; up cron-2; 1m; news: service cron recovered`,
-		"a service may consist of pings": `ping backup report; expect service cron min=2; 5m; open:; leave report; 31s; open: service cron missing 1/2`,
-		"a service may move to pings": `
-			up cron-1; ping backup; expect service cron min=1; 1m; leave cron-1; 31s; open: service cron missing 0/1
-			withdraw service cron; 1s; expect service cron min=1; 1m; open:`,
 		"a job is retired":          `ping backup; 61m; ping backup; leave backup; 2s; news: backup died, job backup retired`,
 		"a short run is a recovery": `up sync; fail sync; 1m; up sync; 200ms; leave sync; 2s; news: sync died, instance sync finished`,
 		"a critical instance dies with its machine": `

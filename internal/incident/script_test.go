@@ -28,6 +28,8 @@ const (
 //
 //	30s                       time passes
 //	up web-1 web-2            register, in the service before the dash; also starting (critical), server (with a port), device and on MACHINE
+//	online valve-1            a device that is its own owner; part valve-1 valve-modem gives it another lease
+//	pinged api-1              a pinged lease with a port
 //	broken web-3              a server fails before it was healthy; booting registers one that is critical
 //	agent db1                 start the agent of a machine
 //	serves db1 web-1          it registers a server
@@ -40,6 +42,7 @@ const (
 //	clock -1h                 the wall clock steps; pause 40s is the same, for a time without a leader
 //	dismiss                   all open incidents
 //	open: A, B                the open incidents with their causes, and healthy/wanted; ended: has the others
+//	summary: A                of the open incidents; advice: likewise
 //	news: A, B                what has been stamped since the last such step
 //	paged: A, B               likewise, of outages
 //	phases: A, B              the logged phases
@@ -66,7 +69,7 @@ func (p *player) play(step string) {
 		return
 	}
 	switch verb {
-	case "open:", "ended:", "news:", "paged:", "phases:":
+	case "open:", "ended:", "news:", "paged:", "phases:", "summary:", "advice:":
 		if got := strings.Join(p.observe(verb), ", "); got != rest {
 			p.Fatalf("after %v, %s\n got %q\nwant %q", time.Duration(p.Wall-incidenttest.Dawn)*time.Millisecond, verb, got, rest)
 		}
@@ -90,6 +93,8 @@ func (p *player) play(step string) {
 		p.MustApply(ledger.Dismiss(wire.Dismissal{Author: "ann", At: wire.Time(p.Wall)}, p.Snapshot().Open...))
 	case "says", "returns":
 		p.playAgent(verb, args[0], args[1:])
+	case "part":
+		p.Register(args[1], lease.Spec{Service: serviceOf(args[1]), Owner: args[0]})
 	case "on":
 		for _, id := range args[1:] {
 			p.Register(id, p.ChildOf(args[0], serviceOf(id)))
@@ -127,6 +132,12 @@ func (p *player) playVerb(verb, id string) {
 		spec.Port, spec.Check.Critical = 80, true
 	case "device":
 		spec.Owner = "ann"
+	case "online":
+		spec.Owner = id
+	case "pinged":
+		delete(p.Silent, id)
+		p.MustApply(&registry.Ping{NS: ns, ID: id, TTL: p.TTL, Service: &spec.Service, Port: new(uint16(80))})
+		return
 	case "agent":
 		id, spec.Service = catalog.MachineID(id), catalog.AgentService
 	case "keep":
@@ -177,6 +188,12 @@ func (p *player) observe(what string) (list []string) {
 	slices.Reverse(ended)
 	if what == "paged:" {
 		return p.observeOutages(slices.Concat(ended, s.Open))
+	}
+	if what == "summary:" || what == "advice:" {
+		for _, in := range s.Open {
+			list = append(list, map[string]string{"summary:": in.Summary(), "advice:": in.Advice()}[what])
+		}
+		return list
 	}
 	if what != "news:" {
 		for _, in := range map[string][]*incident.Incident{"open:": s.Open, "ended:": ended}[what] {

@@ -1,6 +1,9 @@
 package incident
 
-import "github.com/rollcall/rollcall/internal/catalog"
+import (
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/registry/lease"
+)
 
 // The clean stop of an agent is the sign of an orderly shutdown. A service that loses its last server to that has only
 // a warning.
@@ -22,7 +25,7 @@ func (a agentStop) explains(stoppedAt int64) bool {
 
 // noteAgentStop remembers the clean stop of an agent, and its next start.
 func (e *Engine) noteAgentStop(c *Change) {
-	if machineOf(c.ID) == "" {
+	if c.Before.Kind != lease.Machine && c.After.Kind != lease.Machine {
 		return
 	}
 

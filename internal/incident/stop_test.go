@@ -209,7 +209,7 @@ func TestStoppedServicesHaveALimitAndCrowdOutNoFailure(t *testing.T) {
 	e.Start(incident.Progress{})
 
 	end := func(service string, how incident.End) {
-		server := incident.Lease{State: incident.Healthy, Service: service, Addressed: true}
+		server := incident.Lease{State: incident.Healthy, Kind: lease.Instance, Service: service, Addressed: true}
 		e.Apply(&incident.Change{NS: ns, ID: service, After: server})
 		e.Apply(&incident.Change{NS: ns, ID: service, Before: server, End: how})
 	}

@@ -36,7 +36,9 @@ type memo struct {
 	LowSince int64 `json:"low_since,omitempty"`
 	Unheard  bool  `json:"unheard,omitempty"`
 
-	Registered bool `json:"registered,omitempty"`
+	Registered   bool   `json:"registered,omitempty"`
+	Makeup       string `json:"makeup,omitempty"`
+	SkipsDevices bool   `json:"skips_devices,omitempty"`
 
 	Rounds   int       `json:"rounds,omitempty"`
 	SeriesAt wire.Time `json:"series_at,omitempty"`
@@ -117,9 +119,12 @@ func (r *record) memo() memo {
 		Floor:       o.floor,
 		LowSince:    o.lowSince,
 
-		Loud:       r.news.unlistedUnsilenced,
-		Unheard:    r.news.unheard,
-		Registered: r.registered,
+		Loud:    r.news.unlistedUnsilenced,
+		Unheard: r.news.unheard,
+
+		Registered:   r.counted.makeup == ofRegistered,
+		Makeup:       makeupNames[r.counted.makeup],
+		SkipsDevices: r.counted.skipsDevices,
 	}
 
 	if r.ending.outcome != "" {
@@ -165,7 +170,7 @@ func recordOf(in *Incident) *record {
 
 		adoptedID:  in.AdoptedID,
 		counts:     counts{healthy: in.Healthy, wanted: in.Wanted, declared: in.Declared},
-		registered: m.Registered,
+		counted:    m.counted(),
 		lacks:      new(in.Lacks.clone()),
 		comeback:   in.Comeback,
 		serviceLog: new(in.ServiceLog),

@@ -16,10 +16,14 @@ func TestEveryStoredFieldSurvivesTheEngine(t *testing.T) {
 	in.Outcome, in.EndedAt, in.Ended = "", 0, 0 // the engine keeps only open incidents
 	in.Dismissal = nil
 
-	want, _ := json.Marshal(&in)
-	got, _ := json.Marshal(recordOf(&in).stored())
-	if string(got) != string(want) {
-		t.Errorf("\n got %s\nwant %s", got, want)
+	for _, name := range makeupNames {
+		in.Memo.Makeup, in.Memo.Registered = name, name == ""
+
+		want, _ := json.Marshal(&in)
+		got, _ := json.Marshal(recordOf(&in).stored())
+		if string(got) != string(want) {
+			t.Errorf("\n got %s\nwant %s", got, want)
+		}
 	}
 }
 

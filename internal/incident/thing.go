@@ -12,30 +12,6 @@ import (
 	"github.com/rollcall/rollcall/registry/lock"
 )
 
-// KindOf returns the kind of thing that a lease stands for. It is "" for a lease with an owner, which
-// belongs to a person or a device.
-func KindOf(id string, l Lease) string {
-	switch {
-	case l.Owned:
-		return ""
-	case IsContender(id, l):
-		return thing.Lock
-	case machineOf(id) != "":
-		return thing.Machine
-	case l.Pinged:
-		return thing.Job
-	}
-	return thing.Instance
-}
-
-// Serves reports whether a lease is an instance of its service. A job is one only if it has an address.
-func Serves(id string, l Lease) bool {
-	if l.Owned || l.isJob() {
-		return false
-	}
-	return l.Service != "" && machineOf(id) == ""
-}
-
 // LockNameOf returns the name of the lock for which an id contends. inMeta is its value of lockname.MetaKey,
 // which counts only if it leads to the lock's key.
 func LockNameOf(id, inMeta string) string {
@@ -55,6 +31,8 @@ func (in *Incident) Thing() wire.ThingRef {
 		ref.Kind, ref.Name = thing.Client, host
 	case in.Device:
 		ref.Kind = thing.Device
+	case in.IsPingedInstance():
+		ref.Kind = thing.Instance
 	case in.Finding.Mail != nil:
 		ref.Name = in.Finding.Mail.Name
 	}
@@ -63,6 +41,12 @@ func (in *Incident) Thing() wire.ThingRef {
 		ref.State, _ = in.condition()
 	}
 	return ref
+}
+
+// IsPingedInstance reports whether the subject is a pinged lease with an address. People see an instance, while the
+// rules, filters and silences go by its subject, which is a job.
+func (in *Incident) IsPingedInstance() bool {
+	return in.Subject.Kind == wire.SubjectJob && in.Addressed
 }
 
 // findingStates has the state of a subject by the source of its finding.
@@ -97,7 +81,8 @@ func (in *Incident) condition() (state, detail string) {
 		if in.Healthy == 0 {
 			state = thing.Down
 		}
-		return state, fmt.Sprintf("%d of %s healthy", in.Healthy, words.Count(in.Wanted, "instance"))
+		noun, well := in.memberNoun()
+		return state, fmt.Sprintf("%d of %s %s", in.Healthy, words.Count(in.Wanted, noun), well)
 	case kind == wire.SubjectLock && in.Healthy == 0:
 		return thing.Vacant, "it has no holder"
 	case in.CannotStart():
@@ -120,10 +105,10 @@ func (in *Incident) condition() (state, detail string) {
 		return thing.Unhealthy, "it failed its check"
 	case in.Device:
 		return thing.Offline, ""
-	case kind == wire.SubjectJob && latest.BackAt == 0 && latest.Cause != wire.IncidentMissing:
-		return latest.JobState(), ""
 	case latest.Cause == wire.IncidentMissing || latest.BackAt != 0: // it came back, and has left since
 		return thing.Missing, ""
+	case kind == wire.SubjectJob && !in.IsPingedInstance():
+		return latest.JobState(), ""
 	}
 	return thing.Dead, ""
 }

@@ -16,7 +16,7 @@ const (
 	Instance  Kind = iota + 1 // of its service, if it names one
 	Job                       // pinged, and without an address or a port
 	Machine                   // held by an agent
-	Contender                 // holds a lock, or waits for one
+	Contender                 // holds a lock, or waits for one; it never has a service
 	Device                    // its id is the name of its owner
 	Presence                  // any other lease with an owner, such as a browser tab or a membership of a room
 )
@@ -50,10 +50,8 @@ func KindOf(id, service string, m Marks) Kind {
 	return Instance
 }
 
-// Serves reports whether a lease of the kind is an instance of a service. A contender is one if it names a service.
-func (k Kind) Serves(service string) bool {
-	return service != "" && (k == Instance || k == Contender)
-}
+// Serves reports whether a lease of the kind is an instance of a service, which may be "".
+func (k Kind) Serves(service string) bool { return k == Instance && service != "" }
 
 // Marks returns the marks of the lease that has this spec and an id.
 func (s *Spec) Marks(id string) Marks {

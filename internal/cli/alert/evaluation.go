@@ -98,7 +98,7 @@ func (v *evaluation) start(l *listing) {
 	v.replay(l, from)
 	for service, least := range v.Minimums {
 		about := wire.Subject{Kind: wire.SubjectService, Name: service}
-		v.engine.Expect(wire.Expectation{NS: v.ns, Subject: about, Min: least, CreatedAt: v.wallAt(from)}, incident.Absent)
+		v.engine.Expect(wire.Expectation{NS: v.ns, Subject: about, Min: least, CreatedAt: v.wallAt(from)}, incident.Lease{})
 	}
 	for _, a := range v.migrated {
 		v.engine.Adopt(a.Incident, a.lacking-countHealthy(a.Failures, l))

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/notify"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // OldAlert is an alert in a state file from before there were incidents.
@@ -108,6 +109,7 @@ func (a *OldAlert) incident(ns string, minimums map[string]int) *incident.Incide
 			f.HealthySince = 1 // the first listing corrects it
 		}
 		l := incident.Lease{State: incident.Healthy, Service: a.Service, Pinged: f.Died && a.Pool == "" && a.Service != ""}
+		l.Kind = lease.KindOf(a.ID, a.Service, lease.Marks{Pinged: l.Pinged})
 		if strings.HasPrefix(a.Pool, a.Service+ownerSeparator) {
 			l.Service = a.Pool
 		}

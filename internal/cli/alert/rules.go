@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // Rules choose what the engine gets to see.
@@ -45,8 +46,20 @@ const ownerSeparator = "/"
 // leaseOf returns a lease as the engine is to see it. The leases of tickets form a service of their
 // own for each owner, so that visitors stand in for no instance.
 func (r *Rules) leaseOf(l *wire.Lease) incident.Lease {
-	seen := incident.Lease{State: incident.Idle, Service: url.PathEscape(l.Service), Pinged: l.Pinged, Addressed: l.Address != "" || l.Port != 0, GrantedAt: l.GrantedAt}
-	seen.Device, seen.Contends = l.Owner != "", l.Contends
+	// The rules say which leases with an owner count, and those count like any other.
+	marks := incident.MarksOf(l)
+	marks.Owned, marks.SelfOwned = false, false
+
+	seen := incident.Lease{
+		State:     incident.Idle,
+		Kind:      lease.KindOf(l.ID, l.Service, marks),
+		Service:   url.PathEscape(l.Service),
+		Pinged:    marks.Pinged,
+		Addressed: marks.Addressed,
+		Device:    l.Owner != "",
+		GrantedAt: l.GrantedAt,
+	}
+
 	switch byTicket := ticketid.Matches(l.ID, l.Owner); {
 	case l.Owner != "" && !r.Owned && (byTicket || r.Minimums[l.Service] == 0):
 		return incident.Lease{}
@@ -192,6 +205,9 @@ func (r *Rules) endOf(c *wire.Certificate) incident.End {
 // or nil. Later failures come as events.
 func (r *Rules) adoptable(w wire.Incident, l *listing) *adoption {
 	if w.Subject.Kind == wire.SubjectNode || w.Source != "" || w.Cause == wire.IncidentOverflow {
+		return nil
+	}
+	if w.Fleet { // the watch may not see the devices, and then nothing would end the incident
 		return nil
 	}
 	w.Failures = slices.DeleteFunc(slices.Clone(w.Failures), func(f wire.Failure) bool {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const soon = 10 * time.Second // long enough for a message
@@ -447,7 +448,7 @@ func BenchmarkMassDeath(b *testing.B) {
 	for b.Loop() {
 		l, began := &listing{leases: map[string]listed{}}, clusterTime()-wire.Time(time.Minute.Milliseconds())
 		for _, id := range ids[:n] {
-			l.leases[id] = listed{Lease: incident.Lease{State: incident.Healthy, Service: "web"}}
+			l.leases[id] = listed{Lease: incident.Lease{State: incident.Healthy, Kind: lease.Instance, Service: "web"}}
 		}
 		v := newEvaluation(&Rules{On: []string{"died"}, Grace: time.Hour}, wire.DefaultNS, nil, new(Memory), nil)
 		v.start(l)

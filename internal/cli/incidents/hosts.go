@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const (
@@ -144,14 +145,15 @@ func readHosts(ctx context.Context, r *command.Client, open []wire.Incident) (ho
 			return hosts, agents, err
 		}
 		for _, l := range page.Alive {
-			host := incident.HostOf(l.ID, incident.Lease{Service: l.Service, Pinged: l.Pinged}, l.Meta[hostname.MetaKey])
-			switch node := strings.TrimPrefix(l.ID, catalog.MachineID("")); {
-			case l.Service == catalog.AgentService:
+			kind := lease.KindOf(l.ID, l.Service, incident.MarksOf(&l))
+			host := incident.HostOf(l.ID, incident.Lease{Kind: kind}, l.Meta[hostname.MetaKey])
+			switch node := catalog.MachineName(l.ID); {
+			case kind == lease.Machine:
 				agents[node] = cmp.Or(host, strings.ToLower(node))
 			case host == "":
 			case l.Pinged:
 				hosts[tenant{name: jobPrefix + l.ID}] = host
-			case lockname.Host(l.ID) != "":
+			case kind == lease.Contender:
 				key := l.ID[:max(0, strings.LastIndexByte(l.ID, ':'))]
 				hosts[tenant{name: wire.SubjectLock + " " + cmp.Or(l.Meta[lockname.MetaKey], key), contender: l.ID}] = host
 			default:

@@ -87,7 +87,7 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 	f.checkWarnings = newCheckWarnings(stored.Records)
 	offset := snapshot.Wall - int64(snapshot.ClusterMS)
 	f.engine.Advance(0, wire.Time(offset), 0)
-	f.declare(stored, wire.Time(snapshot.Wall), func(string, string) incident.State { return incident.Absent })
+	f.declare(stored, wire.Time(snapshot.Wall), func(string, string) incident.Lease { return incident.Lease{} })
 	f.mark, f.revision = snapshot.Mark, from.Revision
 	f.stopsAfter = from.StopsAfter
 	f.started, f.silences = false, calendar.Calendar{}
@@ -145,7 +145,7 @@ func (f *follower) catchUp() error {
 		if !sameSlice(declared.Silences, f.applied.Silences) {
 			f.silences.Set(f.engine, slices.Concat(earlier, declared.Silences), wire.Time(f.engine.Now()+offset))
 		}
-		f.declare(declared, wire.Time(now+offset), f.stateOf)
+		f.declare(declared, wire.Time(now+offset), f.currentLease)
 		var p Past
 		for _, e := range f.batch {
 			if err := f.feed(p.readEvent(e)); err != nil {
@@ -192,38 +192,59 @@ func (f *follower) advance(now int64, wall wire.Time) error {
 	return nil
 }
 
-// feed passes one change to the engine. The records of the Consul API are no instances. Nor are the
-// leases of owners, unless their ids are declared.
+// feed passes one change to the engine. The records of the Consul API are no instances.
 func (f *follower) feed(p *Past) error {
 	f.checkWarnings.note(p)
 	if !catalog.IsRecordNS(p.NS) {
 		if err := f.advance(p.ClusterMS, wire.Time(p.At)); err != nil {
 			return err
 		}
-		tracked := (p.Before.Owned || p.After.Owned) && f.engine.Tracks(p.NS, p.ID)
-		c := incident.Change{NS: p.NS, ID: p.ID, Before: leaseOf(&p.Before, tracked), After: leaseOf(&p.After, tracked)}
-		if c.Before.State != incident.Absent {
-			c.End = endOf(&p.Change)
-		}
-		failedChecks := f.followAgent(p, &c)
-		if c.End > incident.Left || c.After.State == incident.Critical || c.End == incident.Left && c.Before.Pinged || f.engine.Follows(&c) {
-			c.Details = f.detailsOf(p, c.End)
-			c.Details.Quote = cmp.Or(c.Details.Quote, failedChecks)
-		}
-		if c.Before.State != incident.Absent || c.After.State != incident.Absent {
-			f.engine.Apply(&c)
-		}
+		f.apply(p)
 	}
-	if f.revision = max(f.revision, p.Revision); p.Revision%64 == 0 {
+
+	f.revision = max(f.revision, p.Revision)
+	if p.Revision%64 == 0 {
 		runtime.Gosched() // renewals go first
 	}
 	return nil
 }
 
-func leaseOf(o *history.Outline, tracked bool) incident.Lease {
-	l := incident.Lease{State: incident.Idle, Service: o.Service, Pinged: o.Pinged, Contends: o.Contends, Addressed: o.Addressed, Owned: o.Owned, GrantedAt: wire.Time(o.GrantedAt)}
+// apply passes a change that happens at the engine's time.
+func (f *follower) apply(p *Past) {
+	c := incident.Change{NS: p.NS, ID: p.ID, Before: leaseOf(p.ID, &p.Before), After: leaseOf(p.ID, &p.After)}
+	if c.Before.State != incident.Absent {
+		c.End = endOf(&p.Change)
+	}
+	if c.Before.HasOwner() || c.After.HasOwner() {
+		f.engine.Screen(&c, func() incident.Details { return f.detailsOf(p, c.End) })
+	}
+
+	failedChecks := f.followAgent(p, &c)
+	if c.Before.State == incident.Absent && c.After.State == incident.Absent {
+		return
+	}
+
+	fails := c.End > incident.Left || c.After.State == incident.Critical
+	endsRun := c.End == incident.Left && c.Before.Pinged
+	if fails || endsRun || f.engine.Follows(&c) {
+		c.Details = f.detailsOf(p, c.End)
+		c.Details.Quote = cmp.Or(c.Details.Quote, failedChecks)
+	}
+	f.engine.Apply(&c)
+}
+
+func leaseOf(id string, o *history.Outline) incident.Lease {
+	l := incident.Lease{
+		State:     incident.Idle,
+		Kind:      o.Kind(id),
+		Service:   o.Service,
+		Pinged:    o.Pinged,
+		Addressed: o.Addressed,
+		GrantedAt: wire.Time(o.GrantedAt),
+	}
+
 	switch {
-	case o.State == 0 || o.Owned && !tracked:
+	case o.State == 0:
 		return incident.Lease{}
 	case o.Critical:
 		l.State = incident.Critical
@@ -353,19 +374,22 @@ func (f *follower) awaitsRun(ns, id string) bool {
 	return j.Exists() && !j.IsPaused()
 }
 
-func (f *follower) stateOf(ns, id string) (state incident.State) {
+// currentLease returns the lease that an id has in the replica, which may be ahead of the engine.
+func (f *follower) currentLease(ns, id string) (current incident.Lease) {
 	f.view(func(r *registry.Replica, _ time.Duration) {
 		l, _ := r.Leases().Get(ns, id)
-		state = leaseOf(&history.Outline{Traits: history.Traits{State: l.State, Critical: l.Spec.Check.Critical}}, true).State
+		traits := history.Traits{State: l.State, Critical: l.Spec.Check.Critical, Marks: l.Spec.Marks(id)}
+
+		current = leaseOf(id, &history.Outline{Traits: traits, Service: l.Spec.Service})
 		if l.State == lease.Alive && readAgent(&l.Spec).failedChecks != "" {
-			state = incident.Critical
+			current.State = incident.Critical
 		}
 	})
-	return state
+	return current
 }
 
 // declare passes on the expectations that have changed.
-func (f *follower) declare(s *ledger.Snapshot, now wire.Time, stateOf func(ns, id string) incident.State) {
+func (f *follower) declare(s *ledger.Snapshot, now wire.Time, current func(ns, id string) incident.Lease) {
 	f.engine.DeclaredUntil(now)
 	if !sameSlice(s.Expectations, f.applied.Expectations) {
 		stays := make(map[wire.Expectation]bool, len(f.applied.Expectations))
@@ -386,7 +410,7 @@ func (f *follower) declare(s *ledger.Snapshot, now wire.Time, stateOf func(ns, i
 		}
 		for _, x := range added {
 			x.CreatedAt = min(cmp.Or(x.CreatedAt, now), now) // the clock that set it may have been ahead
-			f.engine.Expect(x, stateOf(x.NS, incident.LeaseID(x.Subject)))
+			f.engine.Expect(x, current(x.NS, incident.LeaseID(x.Subject)))
 		}
 	}
 	f.applied = s

@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/notify/notifytest"
 	"github.com/rollcall/rollcall/internal/webhook"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 const soon = 6 * time.Second
@@ -105,6 +106,7 @@ func (w *world) change(after incident.State, end incident.End, d incident.Detail
 			if i := strings.IndexAny(id, "-@"); i > 0 {
 				c.After.Service = id[:i]
 			}
+			c.After.Kind = lease.KindOf(id, c.After.Service, lease.Marks{Pinged: c.Before.Pinged, Addressed: c.After.Addressed})
 		}
 		if _, machine, ok := strings.Cut(id, "@"); ok {
 			c.Details.Parent = "agent:" + machine
@@ -137,7 +139,7 @@ func (w *world) killMachine(name string, children ...string) {
 }
 
 func (w *world) expectSubject(kind, name string, minimum int) {
-	w.engine.Expect(wire.Expectation{NS: w.ns, Subject: wire.Subject{Kind: kind, Name: name}, Min: minimum}, incident.Absent)
+	w.engine.Expect(wire.Expectation{NS: w.ns, Subject: wire.Subject{Kind: kind, Name: name}, Min: minimum}, incident.Lease{})
 }
 
 func (w *world) silence(name string, d time.Duration) {

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // put registers a lease, and expire ends it.
@@ -62,12 +63,13 @@ func TestEachKindHasItsNameStateAndPage(t *testing.T) {
 		lease                  incident.Lease
 		bad, line, page, again string
 	}{
-		{"backup", incident.Lease{Pinged: true}, "job backup is late", "backup is late: its deadline passed", "jobs/backup", "job backup is ok again"},
-		{"valve-7", incident.Lease{Device: true}, "device valve-7 is offline", "valve-7 expired", "devices/valve-7", "device valve-7 is online again"},
-		{"agent:db1", incident.Lease{}, "machine db1 is dead", "machine db1 expired", "machines/db1", "machine db1 is up again"},
+		{"backup", incident.Lease{Kind: lease.Job, Pinged: true}, "job backup is late", "backup is late: its deadline passed", "jobs/backup", "job backup is ok again"},
+		{"api-1", incident.Lease{Kind: lease.Instance, Pinged: true, Addressed: true}, "instance api-1 is dead", "api-1 is late: its deadline passed", "lease/api-1", "instance api-1 is up again"},
+		{"valve-7", incident.Lease{Kind: lease.Device}, "device valve-7 is offline", "valve-7 expired", "devices/valve-7", "device valve-7 is online again"},
+		{"agent:db1", incident.Lease{Kind: lease.Machine}, "machine db1 is dead", "machine db1 expired", "machines/db1", "machine db1 is up again"},
 		{
 			key + ":web-1-abcdefghij",
-			incident.Lease{Contends: true},
+			incident.Lease{Kind: lease.Contender},
 			"lock orders/1042 (&lt;!here&gt;) x is vacant", "contender on web-1 (lock orders/1042 (&lt;!here&gt;) x) expired", "locks/" + key,
 			"lock orders/1042 (&lt;!here&gt;) x is held again",
 		},
@@ -80,7 +82,7 @@ func TestEachKindHasItsNameStateAndPage(t *testing.T) {
 
 			w.expire(c.id, d)
 			w.checkContains(w.expect(time.Minute, c.bad), "\n"+c.line, "#/"+c.page+"?ns=default")
-			if reason := w.input.Open[0].Reason(); c.lease.Contends && !strings.HasPrefix(reason, "it has no holder; contender on web-1 expired after") {
+			if reason := w.input.Open[0].Reason(); c.lease.Kind == lease.Contender && !strings.HasPrefix(reason, "it has no holder; contender on web-1 expired after") {
 				t.Errorf("the reason is %q", reason)
 			}
 
@@ -131,8 +133,8 @@ func TestAlertmanagerGetsTheThingInAnnotations(t *testing.T) {
 func TestLockIsNotCalledHeldAfterAnEviction(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
 		const holder, waiter = "cron:a-abcdefghij", "cron:b-abcdefghij"
-		w.put(holder, incident.Lease{Contends: true}, incident.Details{})
-		w.put(waiter, incident.Lease{Contends: true}, incident.Details{})
+		w.put(holder, incident.Lease{Kind: lease.Contender}, incident.Details{})
+		w.put(waiter, incident.Lease{Kind: lease.Contender}, incident.Details{})
 		w.take(time.Minute)
 
 		w.change(incident.Absent, incident.Evicted, incident.Details{TTLMS: time.Hour.Milliseconds()}, holder)

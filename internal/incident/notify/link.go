@@ -52,6 +52,8 @@ func pageOf(in *incident.Incident) string {
 	switch prefix := pagePrefixes[in.Subject.Kind]; {
 	case in.Device:
 		return page("devices/", in.Subject.Name)
+	case in.IsPingedInstance():
+		return page(pagePrefixes[wire.SubjectInstance], in.Subject.Name)
 	case in.Finding.Mail != nil:
 		return page("incidents/", strconv.FormatUint(in.ID, 10))
 	case prefix == "" || in.IsAboutRequests():

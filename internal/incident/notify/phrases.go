@@ -61,6 +61,8 @@ func describePast(in *incident.Incident) string {
 		return "was " + thing.Missing
 	case service && in.IsOutage:
 		return "was " + thing.Down
+	case in.IsPingedInstance():
+		return hadFailure
 	case in.Subject.Kind == wire.SubjectJob && len(in.Failures) == 1 && in.Failures[0].JobState() != thing.Failed:
 		return "was " + in.Failures[0].JobState()
 	}

@@ -179,6 +179,9 @@ func (w *World) Act(verb, id string) {
 		w.MustApply(&registry.Leave{NS: ns, ID: id, Epoch: l.Epoch, Failed: verb == "fail"})
 	case "evict":
 		w.MustApply(&registry.Evict{NS: ns, ID: id, By: "token"})
+	case "hold":
+		held := []expiry.Expiration{{Epoch: l.Epoch, Seq: l.Seq}}
+		w.MustApply(&registry.Hold{Term: 1, NS: ns, Reason: "many are silent", MaxMS: 60 * minute, Expirations: held})
 	case "drain":
 		w.MustApply(patch)
 	case "critical":
