@@ -38,6 +38,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/stream"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
+	"github.com/rollcall/rollcall/internal/status"
 )
 
 // Server serves the clients of one node.
@@ -101,6 +102,9 @@ func New(c Config) (*Server, error) {
 	if service.Failing, service.Incidents = c.Failing, c.Incidents; c.Incidents == nil {
 		service.Incidents = evaluator.NewSource(c.Node.View, 0)
 	}
+	if c.Status == nil {
+		c.Status = status.NewFollower(c.Node.View, service.Incidents.Snapshot)
+	}
 	snapshots, feeds := snapshot.NewReader(service), feed.NewOpener(service)
 	s := &Server{
 		service: service, gate: origin.NewGate(c.AllowedHosts).WithLocalOnly(c.Access.LocalOnly).WithLog(service.Log), ids: exchange.NewRequestIDs(),
@@ -110,7 +114,7 @@ func New(c Config) (*Server, error) {
 		leases:    &rest.Leases{Service: service},
 		lists:     rest.NewLists(service),
 		browser:   rest.NewBrowser(service),
-		health:    rest.NewHealth(service, c.Voters),
+		health:    rest.NewHealth(service, c.Status, c.Voters),
 		incidents: rest.NewIncidents(service),
 		jobs:      &rest.Jobs{Service: service},
 		pingKeys:  &rest.PingKeys{Service: service},

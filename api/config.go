@@ -5,6 +5,7 @@ import (
 	"log/slog"
 
 	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/ops"
@@ -13,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/status"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -45,8 +47,9 @@ type Config struct {
 	Registry *prometheus.Registry
 	Logger   *slog.Logger   // discarded when nil
 	Failing  *failing.Tasks // gets the results of background tasks; may be nil
-	// Incidents is shared with the other parts of a node. If it is nil, the server makes its own.
+	// Incidents and Status are shared with the other parts of a node. If one is nil, the server makes its own.
 	Incidents *evaluator.Source
+	Status    *status.Follower
 
 	plain bool // package http answers all: for tests that hold the loops against it
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/rollcall/rollcall/api/dns"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
+	"github.com/rollcall/rollcall/internal/status"
 	"github.com/rollcall/rollcall/internal/telemetry"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/history"
@@ -144,7 +145,9 @@ func newWorld(t testing.TB, n int, grown ...dimension) (w *world, closeWorld fun
 func (w *world) open() (stop func()) {
 	access, authorization := api.WithFirstToken(api.AccessRequired)
 	w.config, w.authorization = api.Config{Node: w.node, Access: access, Registry: prometheus.NewRegistry()}, authorization
-	services := telemetry.NewServices(w.View, evaluator.NewSource(w.View, 0).Snapshot, 3)
+	w.config.Incidents = evaluator.NewSource(w.View, 0)
+	w.config.Status = status.NewFollower(w.View, w.config.Incidents.Snapshot)
+	services := telemetry.NewServices(w.config.Status.Snapshot, 3)
 	w.config.Registry.MustRegister(services, telemetry.Mail(w.View), telemetry.Expiry{View: w.View})
 	server, err := api.New(w.config)
 	w.check(err)

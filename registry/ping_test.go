@@ -83,8 +83,8 @@ func TestEndRecordOfAJobIsKeptLonger(t *testing.T) {
 			b.Commit(&Grant{NS: "busy", ID: "a", TTL: 1000}, &Evict{NS: "busy", ID: "a"})
 		}
 		b.Follow(want - time.Minute)
-		if traces := b.R.Query().AppendEndedInstances(nil); len(traces) != 1 || b.R.LastPinged("ns", "job").Spec.Service != "cron" {
-			t.Errorf("certificate-age %v: the job is forgotten before %v: %+v", age, want, traces)
+		if end, kept := b.R.History().EndRecord("ns", "job"); !kept || b.R.LastPinged("ns", "job").Spec.Service != "cron" {
+			t.Errorf("certificate-age %v: the job is forgotten before %v: %+v", age, want, end)
 		}
 		b.Follow(2 * time.Minute)
 		if _, kept := b.R.History().EndRecord("ns", "job"); kept {

@@ -23,6 +23,9 @@ const (
 // IsRecordNS tells whether a namespace is the RecordNS of another.
 func IsRecordNS(ns string) bool { return strings.HasPrefix(ns, RecordNS("")) }
 
+// CutRecordNS returns the namespace whose RecordNS is ns. If there is none, it returns ns and false.
+func CutRecordNS(ns string) (_ string, isRecordNS bool) { return strings.CutPrefix(ns, RecordNS("")) }
+
 // AgentService is the service of the leases that agents hold for their machines.
 const AgentService = "rollcall-agent"
 

@@ -6,5 +6,5 @@ set -eu
 cd "$(dirname "$0")/../.."
 . tests/settings.sh
 
-"$GO" test $COUNTERS -count 1 -timeout 60m ./internal/incident ./api/internal/scenario_test \
+"$GO" test $COUNTERS -count 1 -timeout 60m ./internal/incident \
 	-run '^(TestModel|TestCrashLoops|TestProperty.*)$' -args -seeds "${MODELS:-200}"

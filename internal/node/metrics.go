@@ -26,7 +26,6 @@ type metrics struct {
 
 	progress   *telemetry.Progress
 	starvation *telemetry.Starvation
-	services   *telemetry.Services
 	locks      *telemetry.Locks
 }
 
@@ -96,9 +95,10 @@ func (n *Node) registerGauges() error {
 		expiry.Certificate = func() time.Time { return secret.ChainExpiry(own) }
 	}
 	for _, c := range []prometheus.Collector{
-		telemetry.Cluster(n.clusterState), telemetry.Mail(n.View), n.metrics.services, n.metrics.locks, expiry, telemetry.FailingTasks(n.failing.List), telemetry.Incidents(n.readIncidents),
+		telemetry.Cluster(n.clusterState), telemetry.Mail(n.View), n.metrics.locks, expiry, telemetry.FailingTasks(n.failing.List), telemetry.Incidents(n.readIncidents),
 		telemetry.Shortages(n.leaderShortages), telemetry.History(n.historyReach),
-		telemetry.Trouble{View: n.View, Incidents: n.readIncidents, Limit: n.cfg.ServiceMetrics, NameAll: n.cfg.MetricsNameAll},
+		telemetry.NewServices(n.things.Snapshot, n.cfg.ServiceMetrics),
+		telemetry.Trouble{Status: n.things.Snapshot, Limit: n.cfg.ServiceMetrics, NameAll: n.cfg.MetricsNameAll},
 	} {
 		if err := n.cfg.Registry.Register(c); err != nil {
 			return err
@@ -169,5 +169,5 @@ func ConnectTelemetry(reg *prometheus.Registry) error {
 	return nil
 }
 
-// readIncidents is for collectors, some of which are made before n.incidents.
+// readIncidents is for the parts that read incidents, some of which are made before n.incidents.
 func (n *Node) readIncidents() *ledger.Snapshot { return n.incidents.Snapshot() }

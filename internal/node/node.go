@@ -30,6 +30,7 @@ import (
 	"github.com/rollcall/rollcall/internal/node/pulse"
 	"github.com/rollcall/rollcall/internal/node/space"
 	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/internal/status"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/raftstore/datadir"
 	"github.com/rollcall/rollcall/registry"
@@ -75,6 +76,7 @@ type Node struct {
 	activity    *leader.Activity
 	members     *membership.Membership
 	incidents   *evaluator.Source
+	things      *status.Follower
 	evaluator   *evaluator.Leader
 	receivers   *receivers.Group
 	api         *api.Server

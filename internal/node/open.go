@@ -28,6 +28,7 @@ import (
 	"github.com/rollcall/rollcall/internal/node/pulse"
 	"github.com/rollcall/rollcall/internal/node/space"
 	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/internal/status"
 	"github.com/rollcall/rollcall/internal/telemetry"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/raftstore/datadir"
@@ -67,7 +68,7 @@ func open(cfg config.Config, opts options) (_ *Node, err error) {
 		lifecycle: tracker,
 		activity:  leader.NewActivity(),
 	}
-	n.metrics.services = telemetry.NewServices(n.View, n.readIncidents, cfg.ServiceMetrics)
+	n.things = status.NewFollower(n.View, n.readIncidents)
 	n.metrics.locks = telemetry.NewLocks(n.View, cfg.ServiceMetrics)
 	if n.credentials, err = cfg.LoadCredentials(&n.failing); err != nil {
 		return nil, fmt.Errorf("%w: %w", config.ErrInvalid, err)
@@ -348,6 +349,7 @@ func (n *Node) openAPI() error {
 		Registry:       n.cfg.Registry,
 		Failing:        &n.failing,
 		Incidents:      n.incidents,
+		Status:         n.things,
 		Logger:         n.log.With("part", "api"),
 	})
 	if err != nil {

@@ -11,7 +11,6 @@ func (n *Node) publishOutcome(o registry.Outcome) {
 	}
 	n.metrics.countOutcome(&o)
 	n.metrics.progress.NoteApplied()
-	n.metrics.services.Observe(o.Events, n.metrics.progress.CaughtUp())
 	n.metrics.locks.Observe(o.Acquired, n.metrics.progress.CaughtUp())
 }
 
@@ -19,6 +18,5 @@ func (n *Node) publishOutcome(o registry.Outcome) {
 func (n *Node) publishRestore(revision uint64) {
 	n.hub.Reset(revision)
 	n.metrics.progress.NoteApplied()
-	n.metrics.services.Reload()
 	n.metrics.locks.Reload()
 }

@@ -43,7 +43,7 @@ func (n *Node) Run(ctx context.Context) error {
 	parts.Go(func() { n.scheduler.Run(n.ctx) })
 	parts.Go(func() { n.evaluator.Run(n.ctx) })
 	parts.Go(func() { n.receivers.Run(n.ctx) })
-	parts.Go(func() { n.metrics.services.Run(n.ctx) })
+	parts.Go(func() { n.things.Run(n.ctx) })
 	parts.Go(func() { n.metrics.locks.Run(n.ctx) })
 	parts.Go(func() { n.watchLogs(n.ctx) })
 	parts.Go(n.serveHTTP)

@@ -56,6 +56,7 @@ func (n *Node) refreshStatus() {
 	n.reportBelowMinRules()
 	n.saveCaughtUp()
 	if p := n.metrics.progress; !p.CaughtUp() && n.Status().StalenessKnown {
+		n.things.StartCounting()
 		p.NoteCaughtUp()
 	}
 	n.pulses.NoteOwnFreshness()

@@ -1,7 +1,6 @@
 package telemetry
 
 import (
-	"context"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -12,11 +11,12 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/status"
 )
 
 func serviceIncident(service string) *incident.Incident {
 	return &incident.Incident{
-		NS: "ns", Subject: wire.Subject{Kind: wire.SubjectService, Name: service}, Service: service, Cause: wire.IncidentDied,
+		ID: 1, NS: "ns", Subject: wire.Subject{Kind: wire.SubjectService, Name: service}, Service: service, Cause: wire.IncidentDied,
 		Failures: make([]incident.Failure, 1),
 	}
 }
@@ -26,9 +26,7 @@ func TestServiceKeepsItsSeriesWhileItsIncidentIsOpen(t *testing.T) {
 		n := newTestNode(3)
 		n.expire(n.grant("1", "web"))
 		n.records = []*incident.Incident{serviceIncident("web")}
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		go n.services.Run(ctx)
+		want(t, n.services, "service_down ns", "web 1")
 		n.idle(2 * keepDeadService)
 		want(t, n.services, "service_down ns", "web 1")
 		want(t, n.services, "service_expired_total ns", "web 1")
@@ -45,6 +43,7 @@ func BenchmarkScrapeWithAllIncidents(b *testing.B) {
 	n := newTestNode(500)
 	for i := range incident.DefaultMaxOpen + ledger.MaxHistory {
 		in := serviceIncident(fmt.Sprint("s", i))
+		in.ID = uint64(i + 1)
 		if i >= incident.DefaultMaxOpen {
 			in.NS, in.Outcome = fmt.Sprint("ns", i%10), wire.OutcomeDismissed
 		}
@@ -52,9 +51,7 @@ func BenchmarkScrapeWithAllIncidents(b *testing.B) {
 	}
 	for name, s := range map[string]*ledger.Snapshot{"none": {}, "all": n.incidents()} {
 		read := Incidents(func() *ledger.Snapshot { return s })
-		services, reg := NewServices(n.View, n.incidents, 500), prometheus.NewRegistry()
-		services.refresh()
-		services.incidents = read
+		services, reg := NewServices(status.NewFollower(n.View, read).Snapshot, 500), prometheus.NewRegistry()
 		reg.MustRegister(services, read)
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {

@@ -19,9 +19,11 @@ import (
 )
 
 const (
-	keepFreeLock = 25 * time.Hour   // how long a free lock keeps its series; it outlasts the pause of a daily job
-	briefLock    = 10 * time.Minute // a lock that was used for less, and has been free for longer, gives way to others
-	namedHolders = 5                // holders of one lock whose hosts are shown
+	keepFreeLock   = 25 * time.Hour   // how long a free lock keeps its series; it outlasts the pause of a daily job
+	briefLock      = 10 * time.Minute // a lock that was used for less, and has been free for longer, gives way to others
+	refreshEvery   = time.Minute      // how often series are retired and their places given to others
+	lookupsPerLock = 1000             // locks that a scrape looks up before it releases the replica
+	namedHolders   = 5                // holders of one lock whose hosts are shown
 	// A namespace has at most placesPerFree times as many places as are free, so it takes 80 % of
 	// what the others leave.
 	placesPerFree = 4
@@ -208,4 +210,19 @@ func (l *Locks) read() (rows []lockRow, unlisted int) {
 // begin a new series with every turn.
 func hostOf(id string) string {
 	return cmp.Or(lockname.Host(id), "unknown")
+}
+
+// keepRefreshing calls refresh now, periodically, and when woken, until ctx ends.
+func keepRefreshing(ctx context.Context, wake <-chan struct{}, refresh func()) {
+	tick := time.NewTicker(refreshEvery)
+	defer tick.Stop()
+	for {
+		refresh()
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		case <-wake:
+		}
+	}
 }

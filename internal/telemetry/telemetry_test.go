@@ -1,11 +1,9 @@
 package telemetry
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,11 +12,11 @@ import (
 
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/status"
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/expiry"
-	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 	"github.com/rollcall/rollcall/registry/policy"
@@ -35,15 +33,20 @@ type testNode struct {
 func newTestNode(limit int) *testNode {
 	n := &testNode{Store: replicatest.New()}
 	n.Clock, n.Applied = time.Now, func(out *registry.Outcome) {
-		n.services.Observe(out.Events, true)
 		n.locks.Observe(out.Acquired, true)
 	}
-	n.services = NewServices(n.View, n.incidents, limit)
 	n.locks = NewLocks(n.View, limit)
 	n.Apply(&registry.SetRules{Level: core.LatestRules, FirstRevision: 1}, &registry.Serve{Term: 1, ClusterID: "c"})
-	n.services.refresh()
+	n.startServices(limit)
 	n.locks.refresh()
 	return n
+}
+
+// startServices replaces the collector of services, as a restart does.
+func (n *testNode) startServices(limit int) {
+	follower := status.NewFollower(n.View, n.incidents)
+	follower.StartCounting()
+	n.services = NewServices(follower.Snapshot, limit)
 }
 
 func (n *testNode) incidents() *ledger.Snapshot {
@@ -106,7 +109,6 @@ func want(t *testing.T, c prometheus.Collector, prefix string, lines ...string) 
 func TestDeadServicesRetireAndTheOldestWaitingOneMovesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNode(2)
-		go n.services.Run(t.Context())
 		n.grant("1", "quiet")
 		dies := n.grant("2", "dead")
 		n.expire(n.grant("3", "gone"))
@@ -118,12 +120,11 @@ func TestDeadServicesRetireAndTheOldestWaitingOneMovesUp(t *testing.T) {
 		want(t, n.services, "service_alive ns", "dead 0", "quiet 1")
 		want(t, n.services, "services_unlisted", "2")
 
-		n.idle(time.Hour)
+		n.idle(time.Hour + time.Minute)
 		n.expire(waits)
 		want(t, n.services, "service_expired_total ns", "quiet 0", "z-older 1")
 		want(t, n.services, "services_unlisted", "1")
 
-		n.services.Reload()
 		n.idle(25 * time.Hour)
 		want(t, n.services, "service_alive ns", "a-newer 1", "quiet 1")
 		want(t, n.services, "services_unlisted", "0")
@@ -140,9 +141,8 @@ func TestLiveServiceTakesThePlaceOfOneThatLeft(t *testing.T) {
 				n.Apply(&registry.Leave{NS: "ns", ID: job, Epoch: n.grant(job, job)})
 			}
 			if restart {
-				n.services = NewServices(n.View, n.incidents, 3)
+				n.startServices(3)
 			}
-			go n.services.Run(t.Context())
 			n.grant("2", "web")
 			n.idle(keepLeftService / 2)
 			want(t, n.services, "service_alive ns", "crashed 0", "job-1 0", "job-2 0")
@@ -174,28 +174,6 @@ func TestOddNamesStayDistinct(t *testing.T) {
 		n.grant(fmt.Sprint(i), name)
 	}
 	want(t, n.services, "service_alive ns", `"\"\\xff\"" 1`, `"\xfe" 1`, `"\xff" 1`, "a\"b\n 1", "größe 1")
-}
-
-func TestNoServiceIsMissedDuringARefresh(t *testing.T) {
-	const count = 300
-	n := newTestNode(count)
-	ctx, stop := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		for ctx.Err() == nil {
-			n.services.Reload()
-			n.services.refresh()
-			n.services.read()
-		}
-	})
-	for i := range count {
-		n.grant(fmt.Sprint(i), fmt.Sprint(i))
-	}
-	stop()
-	wg.Wait()
-	if rows, unlisted := n.services.read(); len(rows) != count || unlisted != 0 {
-		t.Errorf("%d services are listed and %d are not, want %d and 0", len(rows), unlisted, count)
-	}
 }
 
 func TestExpiredTokensCrowdOutNoValidOnes(t *testing.T) {
@@ -259,41 +237,18 @@ func BenchmarkServices(b *testing.B) {
 		n.expire(n.grant(names[i], names[i]))
 		n.grant(names[i], names[i])
 	}
-	b.Run("grant-and-expire", func(b *testing.B) {
-		for i := 0; b.Loop(); i++ {
-			n.expire(n.grant("x", names[i%count]))
-		}
-	})
-	b.Run("observe-of-that", func(b *testing.B) {
-		lease := &lease.Lease{NS: "ns"}
-		for i := 0; b.Loop(); i++ {
-			lease.Spec.Service = names[i%count]
-			n.services.Observe([]history.Event{{Type: history.EventRegistered, Lease: lease}}, true)
-			n.services.Observe([]history.Event{{Type: history.EventExpired, Before: lease}}, true)
-		}
-	})
-	b.Run("scrape-under-lock", func(b *testing.B) {
-		for b.Loop() {
-			n.services.read()
-		}
-	})
-	b.Run("refill-under-lock", func(b *testing.B) {
-		for b.Loop() {
-			n.Replica.Query().LiveServices()
-		}
-	})
-	b.Run("reload-under-lock", func(b *testing.B) {
-		for b.Loop() {
-			n.Replica.Query().AppendEndedInstances(n.Replica.Query().LiveServices())
-		}
-	})
+
+	for i := 0; b.Loop(); i++ {
+		n.expire(n.grant("x", names[i%count]))
+		n.services.place()
+	}
 }
 
 func TestFailuresAreCountedApartFromExpiries(t *testing.T) {
 	n := newTestNode(3)
 	n.Apply(&registry.Leave{NS: "ns", ID: "1", Epoch: n.grant("1", "crashes"), Failed: true})
 	n.Apply(&registry.Leave{NS: "ns", ID: "2", Epoch: n.grant("2", "stops")})
-	n.Apply(&registry.Ping{NS: "ns", ID: "3", TTL: 1000, Service: new("job"), Failed: true}) // its first ping
-	want(t, n.services, "service_failed_total ns", "crashes 1", "job 1", "stops 0")
-	want(t, n.services, "service_expired_total ns", "crashes 0", "job 0", "stops 0")
+	n.Apply(&registry.Ping{NS: "ns", ID: "3", TTL: 1000, Service: new("pinged"), Port: new(uint16(80)), Failed: true}) // its first ping
+	want(t, n.services, "service_failed_total ns", "crashes 1", "pinged 1", "stops 0")
+	want(t, n.services, "service_expired_total ns", "crashes 0", "pinged 0", "stops 0")
 }

@@ -9,6 +9,7 @@ import (
 type Traits struct {
 	State    lease.State // 0 for no lease
 	Critical bool
+	Nested   bool // see lease.Spec.IsNested
 	lease.Marks
 }
 
@@ -22,7 +23,10 @@ func packedTraits(id string, d lease.Details, state lease.State, port uint16, ha
 	if hasRelations {
 		relations = d.Relations()
 	}
-	return traitsOf(id, state, port != 0 || d.HasAddress(), &relations)
+
+	t := traitsOf(id, state, port != 0 || d.HasAddress(), &relations)
+	t.Nested = d.IsNested(&relations)
+	return t
 }
 
 // Outline is the part of a lease that a Change has.
@@ -119,8 +123,12 @@ func outlineSpec(c *record.Cutter, id string, o *Outline) {
 	for n := c.Uvarint(); n > 0; n-- {
 		c.Text() // a tag
 	}
-	for n := 2 * c.Uvarint(); n > 0; n-- {
-		c.Text() // a key or a value of the metadata
+
+	marked := false
+	for n := c.Uvarint(); n > 0; n-- {
+		if (lease.Pair{Key: c.Text(), Value: c.Text()}) == lease.ConsulMarker {
+			marked = true
+		}
 	}
 
 	var relations lease.Relations
@@ -130,6 +138,7 @@ func outlineSpec(c *record.Cutter, id string, o *Outline) {
 
 	addressed := address != "" || port%lease.PortWithRelations != 0
 	o.Traits = traitsOf(id, 0, addressed, &relations)
+	o.Nested = relations.IsChild() && !marked
 }
 
 // outlineLease reads what Event.appendLease wrote.

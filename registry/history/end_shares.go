@@ -56,7 +56,7 @@ const visits = ":"
 // whose id can be that of a contender, and a clean end without a service.
 func (e *End) queueName(relations *lease.Relations) string {
 	switch {
-	case relations.Owner != "", relations.IsChild() && !e.Details.IsInstance():
+	case relations.Owner != "", e.Details.IsNested(relations):
 		return visits
 	case e.Service != "":
 		return e.Service

@@ -15,7 +15,6 @@ const (
 
 var (
 	AppendEvent = appendEvent
-	TraitsOf    = traitsOf
 )
 
 type EventRecord = eventRecord

@@ -26,6 +26,12 @@ func (r *Reader) EndRecordOf(epoch uint64) (lease.EndRecord, bool) {
 	return end.EndRecord, true
 }
 
+// Retains reports whether the end record of an epoch is within the retention. One that only a declaration keeps is not.
+func (r *Reader) Retains(epoch uint64) bool {
+	end := r.ends.byEpoch[epoch]
+	return end != nil && !end.pinned
+}
+
 // The following methods return the kept records themselves, or nil. The caller must not change them.
 
 // End returns the end record of an epoch.

@@ -18,7 +18,8 @@ func outlineOf(l *lease.Lease) history.Outline {
 	if l == nil {
 		return history.Outline{}
 	}
-	return history.Outline{Traits: history.TraitsOf(l.ID, l.State, l.Spec.Address != "" || l.Spec.Port != 0, new(l.Spec.Relations())), Service: l.Spec.Service, Epoch: l.Epoch, Revision: l.Revision, GrantedAt: l.GrantedAt}
+	traits := history.Traits{State: l.State, Critical: l.Spec.Check.Critical, Nested: l.Spec.IsNested(), Marks: l.Spec.Marks(l.ID)}
+	return history.Outline{Traits: traits, Service: l.Spec.Service, Epoch: l.Epoch, Revision: l.Revision, GrantedAt: l.GrantedAt}
 }
 
 // drawRelatedCommand returns a command whose event has the parts that rules level 3 adds.

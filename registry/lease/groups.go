@@ -7,10 +7,9 @@ type Group struct {
 	Service string
 	ByState [Held + 1]uint32
 	Tally
-	Instances Instances
-	Tickets   uint32 // leases of tickets
-	Revision  uint64 // of the last change
-	stored    bool   // the store has a record of it
+	Tickets  uint32 // leases of tickets
+	Revision uint64 // of the last change
+	stored   bool   // the store has a record of it
 }
 
 // NS returns the namespace of the group.
@@ -40,7 +39,6 @@ type groups struct {
 	namespaces map[string]*namespace
 	spellings  spellings // of namespaces
 
-	withInstances int // groups that have an instance
 }
 
 func newGroups() groups {
@@ -86,7 +84,6 @@ func (g *groups) countLease(ns, service string, l *Live) {
 func (g *groups) changeCount(l *Live, state State, delta int32) {
 	group := g.Group(l.Group)
 	group.ByState[state] += uint32(delta)
-	g.countInstance(l, state, delta)
 
 	held := state == Held && l.marks&(child|pinged) == 0
 	protected := l.IsProtectable()

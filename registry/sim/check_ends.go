@@ -39,7 +39,8 @@ func (g *oracle) checkEnds(n *node) {
 		l.forgotten = true
 		g.w.report.DroppedEnds++
 		died := l.cause == lease.CauseExpired || l.cause == lease.CauseEvicted
-		if died && l.spec.IsInstance() && l.limit == 0 && last[l.id] == l.epoch {
+		hasOwnShare := l.spec.Service != "" && l.spec.Owner == "" && !l.spec.IsNested()
+		if died && hasOwnShare && l.limit == 0 && last[l.id] == l.epoch {
 			lost = l
 		}
 	}

@@ -69,8 +69,9 @@ internal/job: api/wire registry internal/incident internal/incident/ledger
 internal/incident/calendar: internal/job api/wire internal/incident
 internal/incident/mailwatch: api/wire registry internal/incident internal/incident/ledger
 internal/incident/evaluator: internal/incident/mailwatch internal/incident/calendar internal/job api/wire registry internal/catalog internal/incident internal/incident/ledger
-internal/telemetry: internal/job api/wire registry internal/catalog internal/incident internal/incident/*
-internal/tools/incidenttest: api/wire registry internal/catalog internal/incident internal/incident/* internal/telemetry internal/tools/replicatest internal/webhook
+internal/status: internal/job api/wire registry internal/catalog internal/incident internal/incident/*
+internal/telemetry: internal/status api/wire registry internal/incident internal/incident/ledger
+internal/tools/incidenttest: api/wire registry internal/catalog internal/incident internal/incident/* internal/status internal/telemetry internal/tools/replicatest internal/webhook
 api/internal/backend api/internal/pagecache: api/wire registry registry/watch
 api/internal/codec api/internal/ratelimit api/internal/rtt api/internal/tenancy api/internal/trace api/internal/workers: api/wire
 api/internal/admission:
@@ -87,12 +88,10 @@ api/internal/exchange api/internal/snapshot api/internal/feed: api/internal/* ap
 api/internal/people: api/internal/* api/wire registry registry/watch
 api/internal/catalogfeed: api/wire registry registry/watch internal/catalog
 api/internal/scan: api/internal/* registry
-api/internal/health: api/wire registry internal/catalog internal/incident internal/incident/*
-api/internal/inventory: api/internal/* api/wire registry internal/catalog internal/incident internal/incident/* internal/job
-api/internal/instances: api/internal/* api/wire registry
-api/internal/search: api/internal/* api/wire registry internal/catalog
-api/internal/rest api/internal/discovery api/internal/stream api/internal/session api/internal/loop: internal/job api/internal/* api/wire api/dashboard docs registry registry/watch internal/incident internal/incident/*
-api: api/internal/* api/wire registry registry/watch internal/catalog internal/incident internal/incident/*
+api/internal/instances: api/internal/* api/wire registry internal/status
+api/internal/search: api/internal/* api/wire registry internal/catalog internal/status
+api/internal/rest api/internal/discovery api/internal/stream api/internal/session api/internal/loop: internal/job internal/status api/internal/* api/wire api/dashboard docs registry registry/watch internal/incident internal/incident/*
+api: api/internal/* api/wire registry registry/watch internal/status internal/catalog internal/incident internal/incident/*
 internal/tools/routetest: api
 api/consul/internal/filter api/consul/internal/definition: api/internal/* api/wire internal/catalog
 api/dns api/consul: api api/consul/internal/* api/internal/* api/wire registry internal/catalog
@@ -102,7 +101,6 @@ internal/collector: registry
 internal/membership: internal/advice gossip raftstore raftstore/datadir internal/peer
 internal/tools/history: api/wire
 internal/backup: api/wire raftstore
-api/internal/scenario_test:
 internal/service: api api/wire internal/secret
 internal/node/audit internal/node/pulse: registry
 internal/node/forward internal/node/leader internal/node/recovery: api/wire raftstore raftstore/datadir registry internal/collector internal/peer
@@ -110,7 +108,7 @@ internal/node/lifecycle: gossip internal/peer
 internal/node/space: api api/wire raftstore registry internal/collector internal/membership internal/peer internal/advice
 internal/node/backups: api api/wire raftstore raftstore/datadir registry internal/backup internal/collector internal/node/forward internal/node/space
 internal/node/config: api api/consul api/dns api/wire gossip raftstore/datadir registry internal/backup internal/incident/* internal/membership internal/peer internal/secret
-internal/node: internal/node/* api api/consul api/dns api/wire gossip raftstore raftstore/datadir registry registry/watch internal/catalog internal/catalog/ownhost internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/* internal/advice
+internal/node: internal/node/* api api/consul api/dns api/wire gossip raftstore raftstore/datadir registry registry/watch internal/catalog internal/catalog/ownhost internal/collector internal/membership internal/peer internal/secret internal/backup internal/status internal/telemetry internal/incident internal/incident/* internal/advice
 clientsdk/rollcalltest: api api/wire clientsdk internal/node internal/node/config registry internal/sdk/*
 internal/agent/probe: clientsdk internal/catalog internal/sdk/*
 internal/agent/state: internal/agent/probe internal/catalog

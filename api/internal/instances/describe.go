@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/status"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
 )
@@ -15,19 +16,17 @@ import (
 // at most maxEvents events, so callers should describe only a few ids in one view.
 func Describe(r *registry.Replica, mono time.Duration, ns, id string, sinceMS int64) (wire.Instance, bool) {
 	in := wire.Instance{ID: id, Flapping: r.History().Flapping(ns, id, r.ClusterNow(mono))}
-	past := timeline{since: sinceMS}
 	l, lives := r.Leases().Get(ns, id)
 	c, ended := r.History().EndRecord(ns, id)
 	switch {
 	case lives:
-		in.Service, in.State, in.Epoch, in.TTLMS = l.Spec.Service, liveState(&l), l.Epoch, int64(l.TTL)
+		in.Service, in.State, in.Epoch, in.TTLMS = l.Spec.Service, status.LiveState(&l).String(), l.Epoch, int64(l.TTL)
 		in.HeldReason, in.Check, in.Children = l.HeldReason, render.Check(&l.Spec), r.Leases().ChildCount(&l)
 		setSpec(&in, &l.Spec)
-		past.begin(&l, 0, "")
 	case ended:
-		in.Service, in.State, in.Epoch, in.TTLMS = c.Service, endState(&c), c.Epoch, int64(c.TTL)
+		in.Service, in.State, in.Epoch, in.TTLMS = c.Service, status.EndState(&c), c.Epoch, int64(c.TTL)
 		if c.Cause == lease.CauseReplaced { // the end record of its successor is gone
-			in.State = Left.String()
+			in.State = status.Left.String()
 		}
 		spec, _ := c.Spec()
 		setSpec(&in, &spec)
@@ -37,7 +36,7 @@ func Describe(r *registry.Replica, mono time.Duration, ns, id string, sinceMS in
 	if ended {
 		in.Certificate = render.Certificate(&c)
 	}
-	in.Periods, in.KeptSince = past.read(r.State, ns, id)
+	in.Periods, in.KeptSince = status.PeriodsOf(r, ns, id, sinceMS)
 	return in, true
 }
 

@@ -7,6 +7,8 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/scan"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/top"
+	"github.com/rollcall/rollcall/internal/status"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/query"
@@ -18,8 +20,8 @@ const describedAtOnce = 4
 // Query asks for one page of the ids of a namespace.
 type Query struct {
 	query.Selection
-	States        []State // none for all
-	SinceMS       int64   // start of the periods; ids that left before it are not listed
+	States        []status.InstanceState // none for all
+	SinceMS       int64                  // start of the periods; ids that left before it are not listed
 	Offset, Limit int
 	// Keep is nil, or says which of the selected ids count.
 	Keep func(id string, spec *lease.Spec) bool
@@ -43,8 +45,8 @@ func compareEntries(a, b *entry) int {
 // List returns a page of ids, those that need attention first. The caller sets Window.Until.
 func List(s *scan.Scan, q *Query) wire.Instances {
 	list := wire.Instances{Window: wire.Window{Since: wire.Time(q.SinceMS)}, Instances: []wire.Instance{}, States: map[string]int{}}
-	var counts [len(stateNames)]int
-	top := scan.NewTop(q.Offset, q.Limit, compareEntries)
+	var counts [status.Left + 1]int
+	best := top.New(q.Offset, q.Limit, compareEntries)
 	var most int
 	s.Repeat(func(r *registry.Replica, _ time.Duration) bool {
 		if at := r.History().LastDropped(); at > q.SinceMS {
@@ -53,10 +55,12 @@ func List(s *scan.Scan, q *Query) wire.Instances {
 		most = r.Query().IDCount()
 		return false
 	})
-	top.Reserve(most)
-	isRecent := func(b *query.Brief) bool { return StateOf(b.Standing) != Left || b.EndedAt >= q.SinceMS }
+	best.Reserve(most)
+	isRecent := func(b *query.Brief) bool {
+		return status.InstanceStateOf(b.Standing) != status.Left || b.EndedAt >= q.SinceMS
+	}
 	s.EachID(&query.IDScan{Selection: q.Selection, WantsEnd: isRecent}, func(b *query.Brief) {
-		state := StateOf(b.Standing)
+		state := status.InstanceStateOf(b.Standing)
 		if !isRecent(b) || !q.keeps(b) {
 			return
 		}
@@ -65,17 +69,17 @@ func List(s *scan.Scan, q *Query) wire.Instances {
 			return
 		}
 		list.Total++
-		if state <= Evicted {
-			top.Add(entry{b.ID, -b.EndedAt})
+		if state <= status.Evicted {
+			best.Add(entry{b.ID, -b.EndedAt})
 		} else {
-			top.Add(entry{b.ID, int64(state)})
+			best.Add(entry{b.ID, int64(state)})
 		}
 	})
 	for state, n := range counts {
-		list.States[stateNames[state]] = n
+		list.States[status.InstanceState(state).String()] = n
 	}
 	var page []entry
-	s.Do(func() { page = top.Page() })
+	s.Do(func() { page = best.Page() })
 	describePage(s, q, page, &list)
 	return list
 }
@@ -89,16 +93,18 @@ func (q *Query) keeps(b *query.Brief) bool {
 	return q.Keep(b.ID, &q.spec)
 }
 
-func (q *Query) lists(s State) bool { return len(q.States) == 0 || slices.Contains(q.States, s) }
+func (q *Query) lists(s status.InstanceState) bool {
+	return len(q.States) == 0 || slices.Contains(q.States, s)
+}
 
 // listsUnderParent reports whether the line of its parent stands for a child. It does not for one
 // that needs attention for a reason of its own.
-func (q *Query) listsUnderParent(b *query.Brief, state State) bool {
+func (q *Query) listsUnderParent(b *query.Brief, state status.InstanceState) bool {
 	if b.Parent.State == 0 || q.Keep != nil && q.Service == nil { // Keep may have left out the parent
 		return false
 	}
-	parent := StateOf(b.Parent)
-	return q.lists(parent) && (state == Alive || state == Held || state == Left || b.WithParent && state == parent)
+	parent := status.InstanceStateOf(b.Parent)
+	return q.lists(parent) && (state == status.Alive || state == status.Held || state == status.Left || b.WithParent && state == parent)
 }
 
 func describePage(s *scan.Scan, q *Query, page []entry, list *wire.Instances) {

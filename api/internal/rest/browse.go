@@ -11,7 +11,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/instances"
-	"github.com/rollcall/rollcall/api/internal/inventory"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
@@ -20,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/search"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/status"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/query"
@@ -61,10 +61,10 @@ func (b *Browser) GetInstances(ctx context.Context, r *exchange.Request) (exchan
 		SinceMS: in.Time(params.Since, now.Add(-time.Hour).UnixMilli()), Offset: in.Offset(), Limit: in.Limit(),
 	}
 	if in.Yes(params.Things) {
-		q.Keep = inventory.Serves
+		q.Keep = status.Serves
 	}
 	for _, name := range in.Words(params.State) {
-		states := instances.ParseStates(name)
+		states := status.ParseInstanceStates(name)
 		if states == nil {
 			in.Fail(params.State, "state %s: want alive, draining, critical, held, left, failed, expired, evicted or dead", problem.Quote(name))
 		}

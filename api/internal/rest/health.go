@@ -7,13 +7,12 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/exchange"
-	"github.com/rollcall/rollcall/api/internal/health"
 	"github.com/rollcall/rollcall/api/internal/instances"
-	"github.com/rollcall/rollcall/api/internal/inventory"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/status"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -27,60 +26,51 @@ type Health struct {
 	*ops.Service
 	Peers Peers // may be nil
 
-	voters  func() wire.Voters
-	summary sharedScan[*health.Summary]
-	things  sharedScan[*inventory.Snapshot]
+	voters func() wire.Voters
+	things sharedScan[*status.Snapshot]
 }
 
 // NewHealth returns the handlers. voters may be nil.
-func NewHealth(s *ops.Service, voters func() wire.Voters) *Health {
+func NewHealth(s *ops.Service, follower *status.Follower, voters func() wire.Voters) *Health {
 	h := &Health{Service: s, voters: voters}
-	var last *health.Summary
-	h.summary.scan = func(node backend.Node) (*health.Summary, time.Duration) {
-		before := last
-		if last = health.Summarize(node.View, s.Incidents.Snapshot, before); last == before {
-			return last, 0
-		}
-		return last, last.Pause()
-	}
 
-	things := &inventory.Source{Incidents: s.Incidents.Snapshot, Jobs: &s.JobLister}
-	h.things.scan = func(node backend.Node) (*inventory.Snapshot, time.Duration) { return things.Take(node.View) }
+	var last *status.Snapshot
+	h.things.scan = func(backend.Node) (*status.Snapshot, time.Duration) {
+		var pause time.Duration
+		if last != nil { // it includes what the requests have computed
+			pause = last.Pause()
+		}
+
+		last = follower.Snapshot()
+		return last, max(pause, last.Pause())
+	}
 	return h
 }
 
 // summary is what a request about services reads.
 type summary struct {
-	*health.Summary
-	window wire.Window
-	things *inventory.Snapshot // nil unless the request asks for things
+	*status.Snapshot
+	window     wire.Window
+	withThings bool // the request asks for things, kinds and the verdict
 }
 
 // summarize checks the query, and returns the summary with the window of the request.
 func (h *Health) summarize(ctx context.Context, r *exchange.Request) (summary, error) {
-	since, ofThings := r.Query.Time(params.Since, time.Now().Add(-time.Hour).UnixMilli()), r.Query.Yes(params.Things)
+	since, withThings := r.Query.Time(params.Since, time.Now().Add(-time.Hour).UnixMilli()), r.Query.Yes(params.Things)
 	if err := r.Query.Err(); err != nil {
 		return summary{}, err
 	}
 
-	if ofThings {
-		res, err := h.things.resultFor(ctx, h.Service, r, 0)
-		if err != nil {
-			return summary{}, err
-		}
-		return summary{res.value.Services, res.value.Services.Window(since, res.began.UnixMilli()), res.value}, nil
-	}
-
-	res, err := h.summary.resultFor(ctx, h.Service, r, 0)
+	res, err := h.things.resultFor(ctx, h.Service, r, 0)
 	if err != nil {
 		return summary{}, err
 	}
-	return summary{Summary: res.value, window: res.value.Window(since, res.began.UnixMilli())}, nil
+	return summary{Snapshot: res.value, window: res.value.Window(since, res.began.UnixMilli()), withThings: withThings}, nil
 }
 
 // GetOverview lists the services of a namespace, the worst first.
 func (h *Health) GetOverview(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	page, statuses := health.Page{Offset: r.Query.Offset(), Limit: r.Query.Limit()}, wordsAmong(&r.Query, params.Status, health.Statuses)
+	page, statuses := status.Page{Offset: r.Query.Offset(), Limit: r.Query.Limit()}, wordsAmong(&r.Query, params.Status, status.Statuses)
 	s, err := h.summarize(ctx, r)
 	if err != nil {
 		return exchange.Response{}, err
@@ -90,18 +80,18 @@ func (h *Health) GetOverview(ctx context.Context, r *exchange.Request) (exchange
 	if h.voters != nil {
 		body.Voters = h.voters()
 	}
-	if s.things != nil {
-		body.Verdict = h.verdict(r, s.things, []string{r.NS}, body.Voters)
+	if s.withThings {
+		body.Verdict = h.verdict(r, s.Snapshot, []string{r.NS}, body.Voters)
 	}
 	return exchange.OK(body), nil
 }
 
-func (h *Health) verdict(r *exchange.Request, things *inventory.Snapshot, namespaces []string, voters wire.Voters) *wire.Verdict {
+func (h *Health) verdict(r *exchange.Request, things *status.Snapshot, namespaces []string, voters wire.Voters) *wire.Verdict {
 	if h.Peers != nil && h.Peers.WaitsForDisk() { // no incident can be written, and every state may be outdated
 		return &wire.Verdict{Level: wire.SeverityCritical, Headline: "The disk of the only voter does not respond", Details: "writes are refused, and no lease expires"}
 	}
 
-	cluster := inventory.Cluster{Voters: voters}
+	cluster := status.Cluster{Voters: voters}
 	if h.Peers != nil {
 		shortages := h.Peers.Shortages()
 		if len(shortages) > 0 && shortages[0].Refuses != "" { // every caller would get it as a refusal
@@ -115,8 +105,8 @@ func (h *Health) verdict(r *exchange.Request, things *inventory.Snapshot, namesp
 // GetAvailability lists the outages of a service.
 func (h *Health) GetAvailability(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	service := r.Query.OneService()
-	if service == nil {
-		r.Query.Fail(params.Service, "service is missing: name one, or give service= for the leases without a service")
+	if service == nil || *service == "" {
+		r.Query.Fail(params.Service, "service is missing: %s lists the services", wire.PathOverview)
 		return exchange.Response{}, r.Query.Err()
 	}
 	s, err := h.summarize(ctx, r)
@@ -126,15 +116,15 @@ func (h *Health) GetAvailability(ctx context.Context, r *exchange.Request) (exch
 	body, row, known := s.Availability(r.NS, *service, s.window)
 	if !known {
 		return exchange.Response{}, wire.NewProblem(wire.CodeNotFound,
-			fmt.Sprintf("the namespace %s has no lease, end record or event of the service %q: %s lists its services", r.NS, *service, wire.PathOverview))
+			fmt.Sprintf("the namespace %s has no instance, end record or event of the service %q: %s lists its services", r.NS, *service, wire.PathOverview))
 	}
-	body.Health = s.completeRows(r, []health.Row{row})[0]
+	body.Health = s.completeRows(r, []status.Row{row})[0]
 	return exchange.OK(body), nil
 }
 
 // GetNamespaces lists the namespaces that the caller's token covers.
 func (h *Health) GetNamespaces(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	page := health.Page{Offset: r.Query.Offset(), Limit: r.Query.Limit()}
+	page := status.Page{Offset: r.Query.Offset(), Limit: r.Query.Limit()}
 	s, err := h.summarize(ctx, r)
 	if err != nil {
 		return exchange.Response{}, err
@@ -145,16 +135,16 @@ func (h *Health) GetNamespaces(ctx context.Context, r *exchange.Request) (exchan
 	}
 
 	body := s.Namespaces(s.window, covered, page)
-	if s.things != nil {
+	if s.withThings {
 		for i := range body.Namespaces {
-			body.Namespaces[i].Kinds = new(s.things.Kinds(body.Namespaces[i].NS))
+			body.Namespaces[i].Kinds = new(s.Kinds(body.Namespaces[i].NS))
 		}
 	}
 	return exchange.OK(body), nil
 }
 
 // completeRows adds the end records, instances and things to which the rows refer.
-func (s summary) completeRows(r *exchange.Request, rows []health.Row) []wire.ServiceHealth {
+func (s summary) completeRows(r *exchange.Request, rows []status.Row) []wire.ServiceHealth {
 	list := make([]wire.ServiceHealth, len(rows))
 	for from := 0; from < len(rows); from += rowsPerView {
 		r.View(func(replica *registry.Replica, _ time.Duration) {
@@ -177,9 +167,9 @@ func (s summary) completeRows(r *exchange.Request, rows []health.Row) []wire.Ser
 		}
 	}
 
-	if s.things != nil {
+	if s.withThings {
 		for i := range list {
-			list[i].Thing = s.things.Service(r.NS, list[i].Service)
+			list[i].Thing = s.Service(r.NS, list[i].Service)
 		}
 	}
 	return list

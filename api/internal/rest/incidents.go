@@ -12,7 +12,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/exchange"
-	"github.com/rollcall/rollcall/api/internal/inventory"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
@@ -20,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/incident/mailwatch"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
+	"github.com/rollcall/rollcall/internal/status"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 )
@@ -60,7 +60,7 @@ func (s *Incidents) GetIncidents(_ context.Context, r *exchange.Request) (exchan
 	body := wire.Incidents{Incidents: []wire.Incident{}, Replicated: snapshot.Replicated}
 	add := func(in *incident.Incident) {
 		if body.Total++; body.Total > offset && len(body.Incidents) < limit {
-			body.Incidents = append(body.Incidents, inventory.Visible(in, r.Caller).Wire())
+			body.Incidents = append(body.Incidents, status.Visible(in, r.Caller).Wire())
 		}
 	}
 	for _, in := range snapshot.Open {
@@ -101,7 +101,7 @@ func (s *Incidents) GetIncident(_ context.Context, r *exchange.Request) (exchang
 		return exchange.Response{}, err
 	}
 
-	in = inventory.Visible(in, r.Caller)
+	in = status.Visible(in, r.Caller)
 	body := in.Wire()
 	if in.Finding.Mail != nil {
 		boxes, unknown := s.mailboxesOf(in)

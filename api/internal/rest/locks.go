@@ -7,11 +7,11 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/exchange"
-	"github.com/rollcall/rollcall/api/internal/inventory"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
+	"github.com/rollcall/rollcall/internal/status"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
@@ -80,7 +80,7 @@ func (s *Locks) GetLock(ctx context.Context, r *exchange.Request) (exchange.Resp
 	r.View(func(replica *registry.Replica, mono time.Duration) {
 		shown = s.showLock(r.NS, replica.Locks().Status(r.NS, key, limit), replica, mono)
 		if shown.LockName = r.ID; r.ID == key {
-			shown.LockName = inventory.LockName(replica, r.NS, key)
+			shown.LockName = status.LockName(replica, r.NS, key)
 		}
 	})
 	return exchange.OK(shown), nil
@@ -144,7 +144,7 @@ func listLocks(r *exchange.Request, p listPage) (locks []namedLock, more bool) {
 	r.View(func(replica *registry.Replica, _ time.Duration) {
 		replica.Locks().List(r.NS, p.from.After, func(l lock.Summary) bool {
 			if more = len(locks) == p.limit || holders >= maxPageHolders; !more {
-				locks, holders = append(locks, namedLock{l, inventory.LockName(replica, r.NS, l.Name)}), holders+len(l.Holders)
+				locks, holders = append(locks, namedLock{l, status.LockName(replica, r.NS, l.Name)}), holders+len(l.Holders)
 			}
 			return !more
 		})

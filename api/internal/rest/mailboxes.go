@@ -11,9 +11,9 @@ import (
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/exchange"
-	"github.com/rollcall/rollcall/api/internal/instances"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/status"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/mail"
 )
@@ -171,7 +171,7 @@ func (s *Mail) GetMailboxes(ctx context.Context, r *exchange.Request) (exchange.
 	for rows := range slices.Chunk(body.Mailboxes, wire.DefaultLimit) { // short views, so that renewals do not wait
 		s.Node.View(func(replica *registry.Replica, _ time.Duration) {
 			for i := range rows {
-				rows[i].LeaseState = instances.StateName(replica, r.NS, rows[i].ID)
+				rows[i].LeaseState = status.InstanceStateName(replica, r.NS, rows[i].ID)
 			}
 		})
 	}

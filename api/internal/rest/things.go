@@ -7,17 +7,17 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/internal/exchange"
-	"github.com/rollcall/rollcall/api/internal/inventory"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
+	"github.com/rollcall/rollcall/internal/status"
 )
 
 // GetThings lists things by kind and state, those in trouble first.
 func (h *Health) GetThings(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	in, everywhere := &r.Query, r.Query.Yes(params.Everywhere)
-	q := inventory.Query{
+	q := status.Query{
 		Namespaces: []string{r.NS}, Kinds: wordsAmong(in, params.Kind, thing.Kinds), States: wordsAmong(in, params.State, thing.States),
 		Trouble: in.Yes(params.Trouble), Name: in.Text(params.Name, params.IsSearch), Text: strings.ToLower(in.Text(params.Search, params.IsSearch)),
 		Service: in.Text(params.Service, params.IsService), Waiting: in.Yes(params.Waiting), Caller: r.Caller,
@@ -67,7 +67,7 @@ func (h *Health) GetDescription(ctx context.Context, r *exchange.Request) (excha
 		return exchange.Response{}, err
 	}
 
-	body, next, found := res.value.Describe(r.NS, kinds[0], name, &inventory.Query{Caller: r.Caller, After: p.from.After, Limit: p.limit})
+	body, next, found := res.value.Describe(r.NS, kinds[0], name, &status.Query{Caller: r.Caller, After: p.from.After, Limit: p.limit})
 	if !found {
 		return exchange.Response{}, wire.NewProblem(wire.CodeNotFound,
 			fmt.Sprintf("namespace %s has no %s %s: rollcall status %s lists them", r.NS, kinds[0], problem.Quote(name), thing.Plural(kinds[0])))

@@ -1,5 +1,5 @@
 // Package scan runs reads that visit much of the replica, such as a search, without delaying
-// renewals, and picks one page of what they find.
+// renewals.
 package scan
 
 import (

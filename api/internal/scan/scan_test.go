@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -15,26 +14,6 @@ import (
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/query"
 )
-
-func TestTopFindsThePageOfTheSortedList(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 2))
-	for round := range 2000 {
-		scale := 1
-		if round < 20 {
-			scale = 200 // long enough for samples
-		}
-		offset, limit, all := random.IntN(60*scale), 1+random.IntN(20), make([]int, random.IntN(300*scale))
-		top := NewTop(offset, limit, func(a, b *int) int { return cmp.Compare(*a, *b) })
-		for i := range all {
-			all[i] = random.IntN(100 * scale)
-			top.Add(all[i])
-		}
-		slices.Sort(all)
-		if got, want := top.Page(), all[min(offset, len(all)):min(offset+limit, len(all))]; !slices.Equal(got, want) {
-			t.Fatalf("offset %d of %d: got %v, want %v", offset, len(all), got, want)
-		}
-	}
-}
 
 func TestNumbersInNamesAreComparedByValue(t *testing.T) {
 	sorted := []string{"", "10.0.0.2", "10.0.0.11", "10.0.2.1", "web", "web-", "web-1", "web-1a", "web-2", "web-09", "web-10", "web-19", "web-100", "web-1234567", "web-12345678", "web-a"}

@@ -8,13 +8,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rollcall/rollcall/api/internal/instances"
-	"github.com/rollcall/rollcall/api/internal/inventory"
 	"github.com/rollcall/rollcall/api/internal/people"
 	"github.com/rollcall/rollcall/api/internal/scan"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/lib/top"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
+	"github.com/rollcall/rollcall/internal/status"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
@@ -95,7 +95,7 @@ type finder struct {
 	name     needle // for ids and owners: a plus that was not escaped in the URL arrives as a space
 	endpoint endpoint
 
-	top         *scan.Top[hit]
+	top         *top.List[hit]
 	total       int
 	services    map[core.Identity]bool // those that matched
 	lastService core.Identity          // that was graded
@@ -106,7 +106,7 @@ type finder struct {
 func Find(s *scan.Scan, q *Query) wire.Matches {
 	f := &finder{
 		Query: q, words: newNeedle(q.Text), name: newNeedle(strings.ReplaceAll(q.Text, " ", "+")), endpoint: parseEndpoint(q.Text),
-		top: scan.NewTop(0, q.Limit, compareHits), services: make(map[core.Identity]bool),
+		top: top.New(0, q.Limit, compareHits), services: make(map[core.Identity]bool),
 	}
 	selected := query.Selection{NS: q.NS}
 	if q.Everywhere {
@@ -177,7 +177,7 @@ func (f *finder) gradeLease(b *query.Brief) (best grade, k kind, text string) {
 	if machine := catalog.MachineName(b.ID); machine != "" {
 		consider(max(f.name.grade(machine), exact), id, b.ID)
 	}
-	if g := f.words.grade(f.spec.MetaValue(lockname.MetaKey)); g != none && inventory.LockNameIn(b.ID, &f.spec) != "" {
+	if g := f.words.grade(f.spec.MetaValue(lockname.MetaKey)); g != none && status.LockNameIn(b.ID, &f.spec) != "" {
 		consider(max(g, prefix), id, b.ID) // the lock itself is the exact match
 	}
 
@@ -217,7 +217,7 @@ func (f *finder) findLocks(s *scan.Scan, ns string) {
 			return found, false
 		}
 		for _, key := range keys {
-			found = append(found, namedLock{key, inventory.LockName(r, key.NS, key.ID)})
+			found = append(found, namedLock{key, status.LockName(r, key.NS, key.ID)})
 		}
 		after = keys[len(keys)-1]
 		return found, ns == "" || after.NS == ns
@@ -244,8 +244,8 @@ func (f *finder) render(h *hit) wire.Match {
 	m := wire.Match{Kind: kindNames[h.kind], Text: h.text, Exact: h.grade <= exact, NS: h.lease.NS, LockName: h.lockName}
 	if b := &h.lease; b.ID != "" {
 		b.Spec(&f.spec)
-		m.ID, m.Service, m.State, m.Address, m.Port = b.ID, b.Service, instances.StateOf(b.Standing).String(), f.spec.Address, int(b.Port)
-		m.Pinged, m.Machine, m.LockName = f.spec.Pinged, catalog.MachineName(b.ID), inventory.LockNameIn(b.ID, &f.spec)
+		m.ID, m.Service, m.State, m.Address, m.Port = b.ID, b.Service, status.InstanceStateOf(b.Standing).String(), f.spec.Address, int(b.Port)
+		m.Pinged, m.Machine, m.LockName = f.spec.Pinged, catalog.MachineName(b.ID), status.LockNameIn(b.ID, &f.spec)
 	}
 	return m
 }

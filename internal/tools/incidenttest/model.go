@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/status"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -18,12 +19,9 @@ const (
 	maxLeaderless = 20 * second
 )
 
-// Overview returns the rows of the dashboard's overview. Only the packages under api can compute them.
-type Overview func(*World) []wire.ServiceHealth
-
 // RunModel holds the incidents and their readers against the truth, for an hour. Every third seed has an
 // event log that is too short for a failover.
-func RunModel(t *testing.T, seed uint64, overview Overview) {
+func RunModel(t *testing.T, seed uint64) {
 	keep := registry.DefaultRetention()
 	if seed%3 == 2 {
 		keep.History.EventMax = 8
@@ -33,7 +31,7 @@ func RunModel(t *testing.T, seed uint64, overview Overview) {
 		w := NewWorld(t, keep)
 		c := &checker{
 			truth:     newTruth(w, seed),
-			overview:  overview,
+			follower:  status.NewFollower(w.View, func() *ledger.Snapshot { return w.Source.Snapshot() }),
 			inboxes:   newInboxes(w),
 			checked:   map[uint64]bool{},
 			owedSince: map[uint64]int64{},
@@ -46,7 +44,7 @@ func RunModel(t *testing.T, seed uint64, overview Overview) {
 
 type checker struct {
 	*truth
-	overview  Overview
+	follower  *status.Follower
 	inboxes   []*Inbox
 	inbox     *Inbox           // the one without a filter
 	backs     int              // that messages have claimed

@@ -1,7 +1,6 @@
 package incidenttest
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -9,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -18,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/incident/notify"
+	"github.com/rollcall/rollcall/internal/status"
 	"github.com/rollcall/rollcall/internal/telemetry"
 	"github.com/rollcall/rollcall/internal/webhook"
 )
@@ -176,7 +175,10 @@ const messageDelay = 100 * second
 
 // checkAgreement compares the dashboard's overview, the metrics and the messages.
 func (c *checker) checkAgreement(s *ledger.Snapshot) {
-	rows := c.overview(c.World)
+	present := c.follower.Snapshot()
+	lastHour := present.Window(c.Wall-time.Hour.Milliseconds(), c.Wall)
+	_, rows := present.Overview(wire.DefaultNS, lastHour, nil, status.Page{Limit: wire.MaxLimit})
+
 	open, down := c.scrape()
 	if open != len(s.Open) {
 		c.Fatalf("the metrics count %d open incidents of %d", open, len(s.Open))
@@ -186,10 +188,10 @@ func (c *checker) checkAgreement(s *ledger.Snapshot) {
 		has := func(loud bool) bool {
 			return slices.ContainsFunc(s.Open, func(in *incident.Incident) bool { return in.Service == row.Service && !(loud && in.Silenced) })
 		}
-		if troubled := row.Status == wire.StatusDown || row.Status == wire.StatusDegraded; row.Service != "" && troubled != has(false) {
+		if troubled := row.Status == wire.StatusDown || row.Status == wire.StatusDegraded; troubled != has(false) {
 			c.fail(about, "the overview says %s, but an open incident: %v", row.Status, has(false))
 		}
-		if want := row.Status == wire.StatusDown && has(true); row.Service != "" && down[row.Service] != want {
+		if want := row.Status == wire.StatusDown && has(true); down[row.Service] != want {
 			c.fail(about, "the overview says %s, but the metric says down: %v", row.Status, down[row.Service])
 		}
 	}
@@ -212,12 +214,7 @@ func (c *checker) checkAgreement(s *ledger.Snapshot) {
 
 // scrape returns the number of open incidents and the services that are down, as a node that has just started sees them.
 func (c *checker) scrape() (open int, down map[string]bool) {
-	services := telemetry.NewServices(c.View, c.Source.Snapshot, 100)
-	ctx, stop := context.WithCancel(c.Context())
-	defer synctest.Wait()
-	defer stop()
-	go services.Run(ctx)
-	synctest.Wait()
+	services := telemetry.NewServices(status.NewFollower(c.View, c.Source.Snapshot).Snapshot, 100)
 	metrics := prometheus.NewRegistry()
 	metrics.MustRegister(services, telemetry.Incidents(c.Source.Snapshot))
 	families, err := metrics.Gather()

@@ -1,0 +1,147 @@
+package status
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/protocol/thing"
+)
+
+// showService returns a service as snapshots show it: with its incidents, which say what is wrong.
+func (n *roster) showService(name string) (_ *service, listed bool) {
+	s, incidents := n.services[name], n.incidents[name]
+	hasOpen := len(incidents) > 0 && incidents[0].IsOpen()
+
+	switch {
+	case s == nil && !hasOpen:
+		return nil, false
+	case s == nil: // nothing else is known of it
+		s = &service{name: name, born: int64(incidents[0].Since)}
+	}
+	s.draft = false
+
+	if n.awaitsIncident(s) && !hasOpen {
+		incidents = slices.Concat([]*incident.Incident{s.awaitedIncident()}, incidents)
+	}
+	if len(incidents) == 0 && !s.inTrouble() {
+		return s, !s.retired || live(s.counts) > 0
+	}
+
+	shown := s.with(incidents, n.replay.wall)
+	n.replay.work += (len(incidents) + len(shown.ailing)) / cheapPerThing
+	return shown, !s.retired || live(s.counts) > 0 || shown.inTrouble()
+}
+
+// awaitsIncident reports whether the last death of a service must not pass for a stop although it has no incident: the
+// leader has yet to evaluate it, or the namespace was full and no instance is left.
+func (n *roster) awaitsIncident(s *service) bool {
+	if s.past == nil || len(s.deaths) == 0 {
+		return false
+	}
+	if n.isUnevaluated(key{thing.Service, s.name}, s.lastDeath.revision) {
+		return true
+	}
+	return live(s.counts) == 0 && n.wasFull(s.deaths[len(s.deaths)-1].at)
+}
+
+// awaitedIncident stands in for the incident of the last death. Its ID is 0.
+func (s *service) awaitedIncident() *incident.Incident {
+	return &incident.Incident{
+		Since:    wire.Time(s.deaths[len(s.deaths)-1].at),
+		Wanted:   1,
+		Failures: []incident.Failure{{Failure: wire.Failure{ID: s.lastDeath.id}}},
+	}
+}
+
+// with returns a copy of the service that has its incidents.
+func (s *service) with(incidents []*incident.Incident, now int64) *service {
+	s = s.clone()
+	s.needPast()
+	s.incidents = incidents
+
+	var since int64
+	alive, belowMinimum := s.counts.Alive > 0, 0
+	for _, in := range slices.Backward(incidents) {
+		if !in.IsOpen() {
+			s.noteEnd(in, min(int64(in.EndedAt), now))
+			continue
+		}
+
+		since = min(cmp.Or(since, int64(in.Since)), int64(in.Since))
+		if in.Subject.Kind == wire.SubjectService { // it knows that a worker replaces no server
+			alive = in.Healthy > 0
+		}
+
+		if in.Subject.Kind == wire.SubjectService && in.Declared { // a minimum covers the other subjects, too
+			belowMinimum = s.lacking(in)
+		} else if !s.ailing[incident.LeaseID(in.Subject)] {
+			s.counts.Missing += s.lacking(in)
+		}
+		s.noteOpen(in)
+	}
+
+	s.counts.Missing = max(s.counts.Missing, belowMinimum)
+	if since != 0 {
+		s.status = statusOf(alive, true)
+		s.statusSince = max(since, s.flippedAt)
+	}
+
+	slices.Reverse(s.wanted)
+	s.wantAiling()
+	return s
+}
+
+// lacking returns how many instances an open incident needs beyond those that are there, but not healthy.
+func (s *service) lacking(in *incident.Incident) int {
+	lacking := in.Wanted - in.Healthy
+	if in.Subject.Kind == wire.SubjectService {
+		lacking -= live(s.counts) - s.counts.Alive
+	}
+	return max(0, lacking)
+}
+
+// noteOpen takes an open incident, which is graver than those before it.
+func (s *service) noteOpen(in *incident.Incident) {
+	if in.ID != 0 {
+		s.open = in
+	}
+
+	for i := range in.Failures {
+		if f := &in.Failures[i]; f.BackAt == 0 && f.HealthySince == 0 && !s.ailing[f.ID] {
+			s.wanted = remember(s.wanted, f.ID)
+		}
+	}
+	if id := incident.LeaseID(in.Subject); id != "" && !s.ailing[id] {
+		s.wanted = remember(s.wanted, id)
+	}
+}
+
+// wantAiling fills up the wanted ids with the first ailing ones by name, without sorting them all.
+func (s *service) wantAiling() {
+	missing := len(s.wanted)
+	for id := range s.ailing {
+		i, _ := slices.BinarySearch(s.wanted[missing:], id)
+		s.wanted = slices.Insert(s.wanted, missing+i, id)
+		s.wanted = s.wanted[:min(len(s.wanted), maxExamples)]
+	}
+}
+
+// noteEnd takes an incident that has ended. One that a person has ended is no recovery.
+func (s *service) noteEnd(in *incident.Incident, at int64) {
+	if !s.inTrouble() {
+		s.statusSince = max(s.statusSince, at)
+	}
+	if in.Outcome == wire.OutcomeDismissed && slices.ContainsFunc(in.Failures, func(f incident.Failure) bool { return f.Cause == wire.IncidentCritical }) {
+		s.dismissedAt = max(s.dismissedAt, at)
+	}
+	if in.Outcome != wire.OutcomeDismissed && in.Outcome != wire.OutcomeWithdrawn {
+		s.troubleAt = max(s.troubleAt, at)
+		for i := range in.Failures {
+			s.recent = remember(s.recent, in.Failures[i].ID)
+		}
+	} else if s.troubleAt <= at {
+		s.troubleAt = 0 // an earlier recovery is not the last word
+	}
+}
