@@ -224,7 +224,7 @@ func TestWarningsGiveWayToOutages(t *testing.T) {
 
 // asReleased rewrites the open incidents as 21cc0280 stores them. A reported failure lowered its floor at once.
 func (p *player) asReleased() {
-	_, records := p.Replica.Tables().ListIfChanged(tables.OpenIncidents, 0)
+	records := p.Replica.Tables().List(tables.OpenIncidents)
 	for i, r := range records {
 		var fields map[string]json.RawMessage
 		var in incident.Incident

@@ -110,7 +110,7 @@ func TestReleasedLeaderFindsItsFields(t *testing.T) {
 
 		p := newPlayer(t, "")
 		p.playAll(u.before)
-		_, records := p.Replica.Tables().ListIfChanged(tables.OpenIncidents, 0)
+		records := p.Replica.Tables().List(tables.OpenIncidents)
 		if got, want := sharedFields(t, records), sharedFields(t, stored[name]); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s:\n got %v\nwant %v", name, got, want)
 		}

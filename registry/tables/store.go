@@ -65,10 +65,10 @@ type Store struct {
 
 // table has the records of one table.
 type table struct {
-	values map[Key]string
-	perNS  map[string]uint32 // the number of records, by namespace
-	sum    uint64            // of the hashes of its records
-	bytes  int               // of its values
+	values map[string]map[string]string // by namespace and name; no inner map is empty
+	count  int
+	sum    uint64 // of the hashes of its records
+	bytes  int    // of its values
 }
 
 // New returns an empty store.
@@ -82,7 +82,7 @@ func New(shared *core.State) *Store {
 // Get returns the value of a key, or "" if there is no such record.
 func (r *Reader) Get(k Key) string {
 	if t := r.tables[k.Table]; t != nil {
-		return t.values[k]
+		return t.values[k.NS][k.Name]
 	}
 	return ""
 }
@@ -101,7 +101,7 @@ func (r *Reader) Size() (count, bytes int) { return int(r.count), r.values }
 // SizeOf is Size for one table.
 func (r *Reader) SizeOf(number uint8) (count, bytes int) {
 	if t := r.tables[number]; t != nil {
-		return len(t.values), t.bytes
+		return t.count, t.bytes
 	}
 	return 0, 0
 }
@@ -109,21 +109,33 @@ func (r *Reader) SizeOf(number uint8) (count, bytes int) {
 // List returns the records of a table in no particular order.
 func (r *Reader) List(number uint8) (list []Record) {
 	if t := r.tables[number]; t != nil {
-		list = make([]Record, 0, len(t.values))
-		for k, v := range t.values {
-			list = append(list, Record{Key: k, Value: v})
+		list = make([]Record, 0, t.count)
+		for ns := range t.values {
+			list = t.appendRecords(list, number, ns)
 		}
 	}
 	return list
 }
 
-// ListIfChanged returns the version of a table. It also returns the records, unless the version equals known.
-func (r *Reader) ListIfChanged(number uint8, known uint64) (version uint64, records []Record) {
-	version = r.Version(number)
-	if version != known {
-		records = r.List(number)
+// ListIn is List for one namespace.
+func (r *Reader) ListIn(number uint8, ns string) (list []Record) {
+	if t := r.tables[number]; t != nil {
+		list = t.appendRecords(make([]Record, 0, len(t.values[ns])), number, ns)
 	}
-	return version, records
+	return list
+}
+
+// HasRecordsIn reports whether a table has a record of a namespace.
+func (r *Reader) HasRecordsIn(number uint8, ns string) bool {
+	t := r.tables[number]
+	return t != nil && t.values[ns] != nil
+}
+
+func (t *table) appendRecords(dst []Record, number uint8, ns string) []Record {
+	for name, value := range t.values[ns] {
+		dst = append(dst, Record{Key: Key{Table: number, NS: ns, Name: name}, Value: value})
+	}
+	return dst
 }
 
 // Fits reports whether putting some records lets no table grow beyond limit, and no namespace of a
@@ -140,8 +152,8 @@ func (s *Store) Fits(records []Record, limit, limitPerNS uint32) bool {
 	for k, nsGrowth := range byNS { // in any order, since the result is the same
 		var count, nsCount int
 		if t := s.tables[k.Table]; t != nil {
-			count = len(t.values)
-			nsCount = int(t.perNS[k.NS])
+			count = t.count
+			nsCount = len(t.values[k.NS])
 		}
 
 		if growth := byTable[k.Table]; growth > 0 && count+growth > int(limit) {
@@ -168,31 +180,38 @@ func (s *Store) Put(r Record) {
 func (s *Store) set(r Record) uint64 {
 	t := s.tables[r.Table]
 	if t == nil {
-		t = &table{values: map[Key]string{}, perNS: map[string]uint32{}}
+		t = &table{values: map[string]map[string]string{}}
 		s.tables[r.Table] = t
 	}
 
-	old := t.values[r.Key]
+	names := t.values[r.NS]
+	if names == nil {
+		names = map[string]string{}
+		t.values[r.NS] = names
+	}
+
+	old := names[r.Name]
 	growth := len(r.Value) - len(old)
 	t.bytes += growth
 	s.values += growth
 
 	before := t.sum
 	if old != "" {
-		delete(t.values, r.Key)
-		t.perNS[r.NS]--
-		if t.perNS[r.NS] == 0 {
-			delete(t.perNS, r.NS)
-		}
+		delete(names, r.Name)
+		t.count--
 		t.sum -= Record{Key: r.Key, Value: old}.digest()
 		s.count--
 	}
 
 	if r.Value != "" {
-		t.values[r.Key] = r.Value
-		t.perNS[r.NS]++
+		names[r.Name] = r.Value
+		t.count++
 		t.sum += r.digest()
 		s.count++
+	}
+
+	if len(names) == 0 {
+		delete(t.values, r.NS)
 	}
 	return t.sum - before
 }
@@ -273,9 +292,9 @@ func (s *Store) Loaded() error {
 
 // Digest computes the sum of the hashes of all records.
 func (s *Store) Digest() (sum uint64) {
-	for _, t := range s.tables {
-		for k, v := range t.values {
-			sum += Record{Key: k, Value: v}.digest()
+	for number := range s.tables {
+		for _, r := range s.List(number) {
+			sum += r.digest()
 		}
 	}
 	return sum

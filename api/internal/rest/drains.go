@@ -23,12 +23,12 @@ import (
 func (s *Incidents) GetDrains(_ context.Context, r *exchange.Request) (exchange.Response, error) {
 	var records []tables.Record
 	r.View(func(replica *registry.Replica, _ time.Duration) {
-		_, records = replica.Tables().ListIfChanged(tables.Drains, 0)
+		records = replica.Tables().ListIn(tables.Drains, r.NS)
 	})
 	list := []wire.Drain{}
 	for _, record := range records {
 		var d wire.Drain
-		if record.NS == r.NS && json.Unmarshal([]byte(record.Value), &d) == nil {
+		if json.Unmarshal([]byte(record.Value), &d) == nil {
 			list = append(list, d)
 		}
 	}

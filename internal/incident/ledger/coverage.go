@@ -119,14 +119,14 @@ func (s *Snapshot) inferCoverage(o Observation) coverage {
 	return c
 }
 
-func (u usage) with(e entry[*incident.Incident]) usage {
+func (u usage) with(e *entry[*incident.Incident]) usage {
 	return usage{u.count + 1, u.bytes + len(e.Value)}
 }
 
 func (u usage) isNear(count, bytes int) bool { return u.count >= count*9/10 || u.bytes >= bytes*9/10 }
 
 // notePruned adds the watermarks for some incidents to the command that deletes them.
-func (s *Snapshot) notePruned(command *registry.WriteIncidents, pruned []entry[*incident.Incident], now wire.Time) {
+func (s *Snapshot) notePruned(command *registry.WriteIncidents, pruned []*entry[*incident.Incident], now wire.Time) {
 	if s.coverage.Value == "" {
 		return
 	}

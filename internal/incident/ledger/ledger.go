@@ -72,7 +72,7 @@ func JobKeys(who core.Identity) (job, expectation, heartbeats tables.Key) {
 func JobIDs(view View) (ids []core.Identity) {
 	for _, table := range [...]uint8{tables.Jobs, tables.Expectations} {
 		var records []record
-		view(func(r *registry.Replica, _ time.Duration) { _, records = r.Tables().ListIfChanged(table, 0) })
+		view(func(r *registry.Replica, _ time.Duration) { records = r.Tables().List(table) })
 		for _, r := range records {
 			if id, ofID := strings.CutPrefix(r.Name, wire.SubjectInstance+"/"); ofID || table == tables.Jobs {
 				ids = append(ids, core.Identity{NS: r.NS, ID: id})
@@ -116,7 +116,7 @@ func SilenceKey(s wire.Silence) tables.Key {
 // HasSilence reports whether the snapshot has a silence with the same SilenceKey.
 func (s *Snapshot) HasSilence(silence wire.Silence) bool {
 	key := SilenceKey(silence)
-	return slices.ContainsFunc(s.silences, func(e entry[wire.Silence]) bool { return e.Key == key })
+	return slices.ContainsFunc(s.silences, func(e *entry[wire.Silence]) bool { return e.Key == key })
 }
 
 // Silence returns the command that sets a silence, and deletes others.
@@ -135,7 +135,7 @@ func (s *Snapshot) Unsilence(list []wire.Silence, resumeAt wire.Time) *registry.
 	c := new(registry.WriteIncidents)
 	for _, silence := range list {
 		r := record{Key: SilenceKey(silence)}
-		if i := slices.IndexFunc(s.silences, func(e entry[wire.Silence]) bool { return e.Key == r.Key }); i >= 0 && silence.Schedule != "" && resumeAt != 0 {
+		if i := slices.IndexFunc(s.silences, func(e *entry[wire.Silence]) bool { return e.Key == r.Key }); i >= 0 && silence.Schedule != "" && resumeAt != 0 {
 			silence.From, silence.Until = resumeAt, resumeAt
 			c.If, r = append(c.If, s.silences[i].record), newRecord(tables.Silences, r.NS, r.Name, silence)
 		}

@@ -35,7 +35,7 @@ const recentHistory = 24 * time.Hour
 var AmpleSpace = core.Footprint{Disk: math.MaxUint64, Memory: math.MaxUint64}
 
 // excess returns the entries of a history, the latest end first, that are beyond its limits.
-func excess(history []entry[*incident.Incident], retention time.Duration, space core.Footprint, now wire.Time) (beyond []entry[*incident.Incident]) {
+func excess(history []*entry[*incident.Incident], retention time.Duration, space core.Footprint, now wire.Time) (beyond []*entry[*incident.Incident]) {
 	limit := historyLimit{oldest: now - wire.Time(retention.Milliseconds()), space: space, perNS: map[string]usage{}}
 	for _, first := range [...]bool{true, false} {
 		for _, e := range history {
@@ -56,7 +56,7 @@ type historyLimit struct {
 	perNS  map[string]usage
 }
 
-func (h *historyLimit) exceeds(e entry[*incident.Incident]) bool {
+func (h *historyLimit) exceeds(e *entry[*incident.Incident]) bool {
 	ns, size := h.perNS[e.value.NS], len(e.Value)
 	share := 1
 	if ns.count < ReservedHistory {
