@@ -28,13 +28,14 @@ func TestOverviewNamesWhatIsDown(t *testing.T) {
 			t.Errorf("an empty namespace: %+v", got)
 		}
 		g.node.grantInstance("default", "api", "api-1")
+		overview("") // it has some work, so a pause follows
 		g.node.grantInstance("default", "pay", "pay-1")
 		g.node.grantInstance("other", "web", "web-1")
 		g.node.do(&registry.Evict{NS: "default", ID: "pay-1"})
-		if got := overview(""); len(got.Services) != 0 {
+		if got := overview(""); len(got.Services) != 1 {
 			t.Errorf("a request ended the pause: %+v", got)
 		}
-		time.Sleep(time.Millisecond)
+		time.Sleep(time.Microsecond)
 		got := overview("?consistency=leader")
 		if got.Statuses != (wire.StatusCounts{Down: 1, OK: 1}) || got.Counts != (wire.Counts{Alive: 1, Missing: 1}) || len(got.Services) != 2 {
 			t.Fatalf("%+v", got)
@@ -64,7 +65,7 @@ func TestAvailabilityListsOutages(t *testing.T) {
 		if got.Health.Status != wire.StatusDown || got.OutageCount != 1 || got.Outages[0].Deaths != 1 || got.Outages[0].To != 0 {
 			t.Errorf("%+v", got)
 		}
-		for query, status := range map[string]int{"service=": 200, "service=web": 404, "service=pay&ns=other": 404, "": 400, "service=a%0Ab": 400} {
+		for query, status := range map[string]int{"service=": 400, "service=web": 404, "service=pay&ns=other": 404, "": 400, "service=a%0Ab": 400} {
 			g.do("GET", "/v1/availability?"+query, "").is(status)
 		}
 	})

@@ -88,7 +88,7 @@ func TestRealNamesReachEveryReader(t *testing.T) {
 				name    GET /v1/alive?ns=chat&fields=status,idle,profile
 				name    GET /v1/watch?ns=chat&owner=`+listed+`
 				owner   POST /v1/watch?ns=chat {"service":$}
-				service GET /v1/overview?ns=chat
+				name    GET /v1/things?ns=chat&kind=room&name=$
 				owner   GET /v1/instances?ns=chat&service=$&owner=$
 				from    GET /v1/mailboxes/`+p.prefix+`d/messages?ns=chat
 				service GET /v1/mailboxes/`+p.prefix+`d/messages?ns=chat
@@ -181,7 +181,7 @@ func TestChangesOfStatusReachHealthAndEvents(t *testing.T) {
 		}
 		s.do("GET", "/v1/events?service=other", "", showing(s.first)).is(200)
 		s.wantName("lobby", `
-			service GET /v1/overview
+			name    GET /v1/things
 			service GET /v1/instances
 			service GET /v1/events?service=$&limit=1`)
 	})

@@ -82,7 +82,7 @@ func TestDescriptionTakesAnyName(t *testing.T) {
 	})
 }
 
-func TestOverviewOfThingsHasOnlyServices(t *testing.T) {
+func TestOverviewHasOnlyServices(t *testing.T) {
 	testGuarded(t, tokensOptional, func(t *testing.T, g *guardedServer) {
 		g.node.grantInstance("default", "postgres", "pg-1")
 		g.node.grantInstance("default", "rollcall-agent", "agent:db1")
@@ -95,8 +95,8 @@ func TestOverviewOfThingsHasOnlyServices(t *testing.T) {
 		if got.Statuses != (wire.StatusCounts{Down: 1}) || got.Services[0].Thing.State != "down" {
 			t.Errorf("of things: %+v", got)
 		}
-		if got := into[wire.Overview](g.do("GET", "/v1/overview", "").is(200)); len(got.Services) != 4 || got.Services[0].Thing != nil {
-			t.Errorf("as released: %+v", got)
+		if got := into[wire.Overview](g.do("GET", "/v1/overview", "").is(200)); len(got.Services) != 1 || got.Services[0].Thing != nil {
+			t.Errorf("got %+v without things=true, want the same service without its thing", got)
 		}
 
 		listed := into[wire.Namespaces](g.do("GET", "/v1/namespaces?things=true", "").is(200)).Namespaces

@@ -47,7 +47,7 @@ type Window struct {
 
 // ServiceHealth says how a service is doing, and how it did within a Window.
 type ServiceHealth struct {
-	Service     string `json:"service"` // "" for the leases without one
+	Service     string `json:"service"`
 	Status      string `json:"status"`
 	StatusSince Time   `json:"status_since,omitempty"` // left out if it is not known
 	Counts      Counts `json:"counts"`

@@ -247,6 +247,12 @@ groups:
             rollcall_service_down and on (job, instance) instance:rollcall_current:age_seconds,
             "namespace", "$1", "exported_namespace", "(.+)"), "service", "$1", "exported_service", "(.+)"))
 
+      - record: job_thing:rollcall_trouble_critical:max
+        expr: |
+          max by (job, namespace, kind, name) (label_replace(
+            rollcall_trouble{kind=~"job|machine", severity="critical", silenced="false"} and on (job, instance) instance:rollcall_current:age_seconds,
+            "namespace", "$1", "exported_namespace", "(.+)"))
+
       - record: job:rollcall_incidents_overflow:max
         expr: max by (job) (rollcall_incidents_open{kind="namespace", silenced="false"} and on (job, instance) instance:rollcall_current:age_seconds)
 
@@ -263,6 +269,14 @@ groups:
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.service }} in {{ $labels.job }} is down: no instance is healthy."
           runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
+
+      - alert: RollcallJobOrMachineDown
+        expr: last_over_time(job_thing:rollcall_trouble_critical:max[5m]) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A {{ $labels.kind }} of {{ $labels.namespace }} in {{ $labels.job }} has an outage."
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalljobormachinedown
 
       # Meanwhile RollcallServiceDown can miss a service.
       - alert: RollcallTooManyIncidents

@@ -470,6 +470,25 @@ tests:
               summary: "shop/web in a is down: no instance is healthy."
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
 
+  - name: a job has an outage, also while its state changes
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_last_commit_age_seconds{job="a", instance="n1"}', values: 1x40}
+      - {series: 'rollcall_trouble{job="a", instance="n1", namespace="shop", kind="job", state="late", severity="critical", silenced="false"}', values: _x5 1x4 stale}
+      - {series: 'rollcall_trouble{job="a", instance="n1", namespace="shop", kind="job", state="failed", severity="critical", silenced="false"}', values: _x10 1x9 stale}
+      - {series: 'rollcall_trouble{job="a", instance="n1", namespace="shop", kind="machine", state="dead", severity="critical", silenced="true"}', values: 1x40}
+      - {series: 'rollcall_trouble{job="a", instance="n1", namespace="shop", kind="service", name="web", state="down", severity="critical", silenced="false"}', values: 1x40}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: RollcallJobOrMachineDown}
+      - eval_time: 11m
+        alertname: RollcallJobOrMachineDown
+        exp_alerts:
+          - exp_labels: {severity: warning, job: a, namespace: shop, kind: job}
+            exp_annotations:
+              summary: "A job of shop in a has an outage."
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalljobormachinedown
+      - {eval_time: 26m, alertname: RollcallJobOrMachineDown}
+
   - name: too many incidents are open until the overflow is dismissed
     interval: 1m
     input_series:

@@ -87,13 +87,3 @@ func isLone(t *wire.Thing) bool {
 func loneKeys(r *registry.Replica, ns, after string, _ *Query) (keys []string, next string) {
 	return r.Query().ScanLoneIDs(ns, after)
 }
-
-// latestEpoch returns the epoch of the live lease of an id, or else that of its end record, or 0.
-func latestEpoch(r *registry.Replica, ns, id string) (epoch uint64, lives bool) {
-	if epoch := r.Leases().EpochOf(ns, id); epoch != 0 {
-		return epoch, true
-	}
-
-	end, _ := r.History().EndRecord(ns, id)
-	return end.Epoch, false
-}

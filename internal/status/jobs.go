@@ -2,6 +2,7 @@ package status
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -18,6 +19,7 @@ const maxReason = 300 // bytes of a client's text in a reason
 type listedJob struct {
 	id, service   string
 	state, reason string
+	severity      string // "" unless its failure awaits an incident
 	since         wire.Time
 	runningSince  string // in the job's zone; "" unless a run is in progress
 	isPlain       bool   // it has no record, so its pings change nothing that a follower sees
@@ -30,6 +32,7 @@ func (j *listedJob) thing(ns string) wire.Thing {
 		NS:       ns,
 		ThingRef: wire.ThingRef{Kind: thing.Job, Name: j.id, State: j.state},
 		Service:  j.service,
+		Severity: j.severity,
 		Since:    j.since,
 		Reason:   j.reason,
 	}
@@ -41,11 +44,14 @@ func (n *roster) readJob(id string) (_ *listedJob, listed bool) {
 	delete(n.ended, k)
 
 	var spec lease.Spec
-	var epoch uint64
+	var end lease.EndRecord // zero while the id has a lease
 	var lives bool
 	n.replay.read(func(r *registry.Replica) {
 		spec, _ = r.Query().LatestSpec(n.name, id)
-		epoch, lives = latestEpoch(r, n.name, id)
+		lives = r.Leases().EpochOf(n.name, id) != 0
+		if !lives {
+			end, _ = r.History().EndRecord(n.name, id)
+		}
 	})
 	if spec.Pinged && spec.Kind(id) != lease.Job {
 		return nil, false
@@ -57,13 +63,22 @@ func (n *roster) readJob(id string) (_ *listedJob, listed bool) {
 		return nil, false
 	case lives && !spec.Pinged:
 		n.replay.displaced[place{n, k}] = struct{}{}
-	case !lives && j.IsPlain() && epoch != 0:
-		n.ended[k] = epoch
+	case end.Epoch != 0 && j.IsPlain():
+		n.ended[k] = end.Epoch
 	}
 
 	entry := ofJob(new(j.Wire(false)))
 	entry.isPlain = j.IsPlain()
+	if isBadJobState(entry.state) && n.isUnevaluated(k, end.Revision) && !n.toleratesFailures(id) {
+		entry.severity = wire.SeverityWarning
+	}
 	return entry, true
+}
+
+func (n *roster) toleratesFailures(id string) bool {
+	return slices.ContainsFunc(expectationsIn(n.replay.incidents.Expectations, n.name), func(x wire.Expectation) bool {
+		return x.Tolerate > 0 && x.Subject == wire.Subject{Kind: wire.SubjectJob, Name: id}
+	})
 }
 
 // completeJob gives a job of a page the time of its last plain ping. It also mentions a run that the state hides, so

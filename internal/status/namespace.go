@@ -129,6 +129,13 @@ func (n *namespace) noteOtherTrouble() {
 			}
 		}
 	}
+	if n.tally.hasTrouble(thing.Job) {
+		for _, j := range n.jobs {
+			if j.severity != "" {
+				noteIfNew(j.thing(n.name))
+			}
+		}
+	}
 }
 
 func (n *namespace) note(k key, t wire.Thing) {

@@ -111,10 +111,11 @@ func TestKindsAndStates(t *testing.T) {
 
 func TestDeathIsTroubleBeforeTheLeaderHasEvaluatedIt(t *testing.T) {
 	w := newWorld(t)
-	w.play("boot db1; serve a web; 1m")
+	w.play("boot db1; serve a web; ping backup; ping flaky; tolerate flaky; 1m")
 	w.apply(w.command("expire", "agent:db1", "", ""), w.command("fail", "a", "", ""))
+	w.apply(w.command("fail", "backup", "", ""), w.command("fail", "flaky", "", ""))
 
-	if got, want := brief(w.list(Query{Limit: 10, Trouble: true})), "machine db1 dead!, service web down!"; got != want {
+	if got, want := brief(w.list(Query{Limit: 10, Trouble: true})), "machine db1 dead!, service web down!, job backup failed!"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

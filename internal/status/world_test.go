@@ -139,6 +139,8 @@ func (w *world) command(verb, id, service, other string) registry.Command {
 		return ledger.Declare(w.ns, []wire.Expectation{x}, nil)
 	case "rest": // SERVICE needs no instance
 		return ledger.Declare(w.ns, []wire.Expectation{{Subject: wire.Subject{Kind: wire.SubjectService, Name: id}, CreatedAt: wire.Time(w.Wall)}}, nil)
+	case "tolerate": // JOB
+		return ledger.Declare(w.ns, []wire.Expectation{{Subject: wire.Subject{Kind: wire.SubjectJob, Name: id}, Tolerate: 1, CreatedAt: wire.Time(w.Wall)}}, nil)
 	case "silence":
 		return ledger.Silence(wire.Silence{NS: w.ns, Match: wire.MatchAny, Name: id, Until: wire.Time(w.Wall + 3_600_000)})
 	case "dismiss":
