@@ -29,6 +29,9 @@ func MarksOf(l *wire.Lease) lease.Marks {
 	return spec.Marks(l.ID)
 }
 
+// KindOfWire returns the kind of a lease that the API shows.
+func KindOfWire(l *wire.Lease) lease.Kind { return lease.KindOf(l.ID, l.Service, MarksOf(l)) }
+
 // FromWire returns the record of an open incident, without an ID and without stamps. It ends by evidence
 // even if its cause is an expectation that the engine does not know.
 func FromWire(w *wire.Incident) *Incident {

@@ -24,6 +24,8 @@ type Found struct {
 	NS      string
 	Subject wire.Subject
 	Member  Member
+	// Addressed says that the subject is a job with an address; see Incident.IsPingedInstance.
+	Addressed bool
 }
 
 // SetFindings replaces all findings of a source. Call it after Start. Each finding is a subject of its own, which
@@ -66,7 +68,7 @@ func (s *subject) setFinding(f *Found) {
 // showFinding copies the finding of the subject to its record.
 func (s *subject) showFinding() {
 	r, f := s.record, s.finding
-	if r == nil || f == nil || r.finding == f.Finding {
+	if r == nil || f == nil || r.finding == f.Finding && r.addressed == f.Addressed {
 		return
 	}
 
@@ -90,5 +92,6 @@ func (s *subject) showFinding() {
 	r.cause = wire.IncidentCritical
 	r.subject = f.Subject
 	r.service = f.Member.Service
+	r.addressed = f.Addressed
 	r.finding = f.Finding
 }

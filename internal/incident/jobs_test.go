@@ -21,7 +21,7 @@ var scriptStart = time.Date(2026, time.November, 18, 12, 0, 0, 0, time.UTC).Unix
 //
 //	90m                       time passes
 //	ok, fail, start, log      a report, with id=, out=, took=, ttl=, cron=, tz=, grace= and max=; _ is a space
-//	                          and service=, tag=, zones= and await
+//	                          and service=, tag=, address=, zones= and await
 //	beats 5m                  a heartbeat at once and every 10 s, with id=
 //	lives 5m                  the same for a run that may fall silent
 //	silent 30s                time passes second by second
@@ -153,6 +153,8 @@ func parseReport(verb string, options []string) (r job.Report, x wire.Expectatio
 			r.Ping.Service, x.Service = &value, value
 		case "tag":
 			r.Ping.Tags, x.Tags = &[]string{value}, &[]string{value}
+		case "address":
+			r.Ping.Address = &value
 		case "await":
 			r.AwaitRetry, x.AwaitRetry = true, true
 		case "beating":

@@ -55,6 +55,7 @@ type Job struct {
 
 	leaseLabels labels       // of the pinged lease, or else of its end record
 	leaseMeta   []lease.Pair // likewise
+	addressed   bool         // likewise; it makes the job an instance
 	leaseEnds   int64        // cluster time
 
 	now       wire.Time // by the leader's clock
@@ -91,6 +92,7 @@ func Load(view ledger.View, ns, id string) *Job {
 	leased, ended := l.Epoch != 0 && l.Spec.Pinged, l.Epoch == 0 && l.Spec.Pinged
 	if j.foreign = l.Epoch != 0 && !leased; l.Spec.Pinged {
 		j.leaseLabels, j.leaseMeta = labels{l.Spec.Service, l.Spec.Tags}, l.Spec.Meta
+		j.addressed = l.Spec.Kind(id) == lease.Instance
 	}
 	j.wasForeign = end.Epoch != 0 && !ended
 	j.record, j.recorded = decode(j.basis.stored)

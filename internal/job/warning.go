@@ -126,10 +126,11 @@ func (j *Job) finding() (_ *incident.Found, changesAt int64) {
 	member := incident.NewMember(j.who.ID, l.Service, "", l.Tags)
 	member.Host = w.host
 	return &incident.Found{
-		Finding: f,
-		NS:      j.who.NS,
-		Subject: wire.Subject{Kind: wire.SubjectJob, Name: j.who.ID},
-		Member:  member,
+		Finding:   f,
+		NS:        j.who.NS,
+		Subject:   wire.Subject{Kind: wire.SubjectJob, Name: j.who.ID},
+		Member:    member,
+		Addressed: j.addressed,
 	}, changesAt
 }
 

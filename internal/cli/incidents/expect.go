@@ -90,7 +90,7 @@ Deleting the expectation retires a job whose pings give no schedule or TTL in it
 		},
 	}, c.run, &c.Consistency)
 	f := cmd.Flags()
-	f.IntVar(&c.minimum, "min", 1, "the least number of healthy instances of a service; with 0 it may scale to zero, so that a clean stop of its last server is no outage")
+	f.IntVar(&c.minimum, "min", 1, "the least number of healthy instances of a service, or of online devices of a fleet; jobs and people never count. With 0 it may scale to zero, so that a clean stop of its last server is no outage")
 	f.IntVar(&c.tolerate, "tolerate", 0, "how many failures in a row open no incident")
 	f.DurationVar(&c.grace, "grace", 0, "how long it may be missing; "+render.Duration(incident.DefaultGrace)+" unless set. For a job, how late a run may be; "+render.Duration(wire.DefaultJobGrace)+" with a schedule")
 	f.StringVar(&c.schedule, "schedule", "", "when a job runs: a cron expression in quotes, or @daily and the like")

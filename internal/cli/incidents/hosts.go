@@ -145,7 +145,7 @@ func readHosts(ctx context.Context, r *command.Client, open []wire.Incident) (ho
 			return hosts, agents, err
 		}
 		for _, l := range page.Alive {
-			kind := lease.KindOf(l.ID, l.Service, incident.MarksOf(&l))
+			kind := incident.KindOfWire(&l)
 			host := incident.HostOf(l.ID, incident.Lease{Kind: kind}, l.Meta[hostname.MetaKey])
 			switch node := catalog.MachineName(l.ID); {
 			case kind == lease.Machine:

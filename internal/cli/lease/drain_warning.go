@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/protocol/hostname"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // shortageTimeout limits all requests of warnOfShortage together.
@@ -43,15 +44,17 @@ func warnOfShortage(cmd *cobra.Command, r *command.Client, l *wire.Lease) {
 	}
 
 	for _, x := range expected.Expectations {
-		missing := slices.DeleteFunc(slices.Clone(drained), func(l wire.Lease) bool { return !countsFor(&x, &l) || isSilenced(silences.Silences, &l) })
+		missing := slices.DeleteFunc(slices.Clone(drained), func(l wire.Lease) bool { return !isAbout(&x, &l) || isSilenced(silences.Silences, &l) })
 		if len(missing) == 0 {
 			continue
 		}
 
 		trouble, match := x.Subject.Name+" is expected", wire.MatchID
 		if x.Subject.Kind == wire.SubjectService {
-			healthy, known := countHealthy(ctx, r, x.Subject.Name, drained)
-			if !known || healthy >= x.Min {
+			alive, known := listLeases(ctx, r, url.Values{"service": {x.Subject.Name}, "state": {"alive"}})
+			counts := minimumCounts(slices.Concat(alive, missing), expected.Expectations)
+			healthy := countHealthy(alive, drained, counts)
+			if !known || healthy >= x.Min || !slices.ContainsFunc(missing, counts) {
 				continue
 			}
 			trouble, match = fmt.Sprintf("service %s is left with %d healthy of its minimum of %d", x.Subject.Name, healthy, x.Min), wire.MatchService
@@ -62,9 +65,29 @@ func warnOfShortage(cmd *cobra.Command, r *command.Client, l *wire.Lease) {
 	}
 }
 
-func countsFor(x *wire.Expectation, l *wire.Lease) bool {
+func isAbout(x *wire.Expectation, l *wire.Lease) bool {
 	return x.Subject == wire.Subject{Kind: wire.SubjectInstance, Name: l.ID} ||
-		x.Subject == wire.Subject{Kind: wire.SubjectService, Name: l.Service} && l.Owner == ""
+		x.Subject == wire.Subject{Kind: wire.SubjectService, Name: l.Service}
+}
+
+// minimumCounts returns the test for the leases that count towards the minimum of their service: its instances, or
+// without any, its devices.
+func minimumCounts(ofService []wire.Lease, declared []wire.Expectation) func(wire.Lease) bool {
+	isInstance := func(l wire.Lease) bool {
+		kind := incident.KindOfWire(&l)
+		return kind == lease.Instance || kind == lease.Machine
+	}
+	if slices.ContainsFunc(ofService, isInstance) {
+		return isInstance
+	}
+
+	return func(l wire.Lease) bool {
+		declares := func(x wire.Expectation) bool {
+			return x.Subject == wire.Subject{Kind: wire.SubjectInstance, Name: l.ID}
+		}
+		kind := incident.KindOfWire(&l)
+		return kind == lease.Device || kind == lease.Presence && slices.ContainsFunc(declared, declares)
+	}
 }
 
 func isSilenced(silences []wire.Silence, l *wire.Lease) bool {
@@ -80,14 +103,13 @@ func isSilenced(silences []wire.Silence, l *wire.Lease) bool {
 }
 
 // countHealthy leaves out the drained leases, whose new state the node may not have yet.
-func countHealthy(ctx context.Context, r *command.Client, service string, drained []wire.Lease) (n int, known bool) {
-	alive, known := listLeases(ctx, r, url.Values{"service": {service}, "state": {"alive"}})
+func countHealthy(alive, drained []wire.Lease, counts func(wire.Lease) bool) (n int) {
 	for _, l := range alive {
-		if l.Owner == "" && !slices.ContainsFunc(drained, func(d wire.Lease) bool { return d.ID == l.ID }) {
+		if counts(l) && !slices.ContainsFunc(drained, func(d wire.Lease) bool { return d.ID == l.ID }) {
 			n++
 		}
 	}
-	return n, known
+	return n
 }
 
 // listLeases returns one page of leases, and whether those are all.

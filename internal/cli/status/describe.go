@@ -98,7 +98,7 @@ func (c *statusCommand) fetchDescription(ctx context.Context, r *command.Client,
 	switch d.Kind {
 	case thing.Service:
 		d.Jobs = tryGet[wire.Things](ctx, r, wire.PathThings, url.Values{"ns": {d.NS}, "kind": {thing.Job}, "service": {d.Name}, "limit": {maxPage}}).Things
-	case thing.Job:
+	case thing.Job, thing.Instance: // a pinged instance has runs too
 		d.Job, _ = get[wire.Job](ctx, r, wire.PathJobs+"/"+url.PathEscape(d.Name), inNamespace(d.NS))
 	case thing.Lock:
 		d.Lock, _ = get[wire.Lock](ctx, r, wire.PathLocks+"/"+url.PathEscape(d.ID), inNamespace(d.NS))

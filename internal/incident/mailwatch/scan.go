@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/lease"
 	"github.com/rollcall/rollcall/registry/mail"
 )
 
@@ -97,7 +98,7 @@ func scan(view ledger.View) []*mailbox {
 
 func newMailbox(r *registry.Replica, n name) *mailbox {
 	spec, known := r.Query().LatestSpec(n.ns, n.id)
-	b := &mailbox{name: n, reader: incident.NewMember(n.id, spec.Service, spec.Parent.ID, spec.Tags), isKnown: known, isDevice: spec.Owner == n.id}
+	b := &mailbox{name: n, reader: incident.NewMember(n.id, spec.Service, spec.Parent.ID, spec.Tags), isKnown: known, isDevice: spec.Kind(n.id) == lease.Device}
 
 	if !known {
 		owner, _ := r.Presence().OwnerTraits(n.ns, n.id)
