@@ -1,6 +1,7 @@
 package job
 
 import (
+	"maps"
 	"runtime"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/core"
+	"github.com/rollcall/rollcall/registry/tables"
 )
 
 var stateOrder = []string{wire.JobFailed, wire.JobHung, wire.JobLate, wire.JobRunning, wire.JobWaiting, wire.JobOK, wire.JobPaused}
@@ -102,6 +104,25 @@ func (l *Lister) load(view ledger.View, ns string, ids []string, prefix string) 
 	return jobs
 }
 
+// idsIn returns the ids of a namespace that may be jobs. They are in no order, and may be repeated.
+func idsIn(view ledger.View, ns string) (ids []string) {
+	view(func(r *registry.Replica, _ time.Duration) { ids = r.Query().PingedIDs(ns) })
+	for _, who := range ledger.JobIDsIn(view, ns) {
+		ids = append(ids, who.ID)
+	}
+	return ids
+}
+
+// forgetEmptied forgets the namespaces that no longer have the record of a job, since nobody may list them again.
+func (l *Lister) forgetEmptied(view ledger.View) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	view(func(r *registry.Replica, _ time.Duration) {
+		maps.DeleteFunc(l.known, func(ns string, _ map[string]listed) bool { return !r.Tables().HasRecordsIn(tables.Jobs, ns) })
+	})
+}
+
 // dependsOnlyOnBasis reports whether a list shows the job the same as time passes, and as its lease is renewed.
 func (j *Job) dependsOnlyOnBasis() bool {
 	return j.basis.stored != "" && !j.foreign && j.warning().changesAt == 0
@@ -110,7 +131,8 @@ func (j *Job) dependsOnlyOnBasis() bool {
 // List returns the jobs of a namespace whose ids have a prefix, by state and then by id. A service, unless
 // it is empty, selects its jobs.
 func (l *Lister) List(view ledger.View, ns, service, prefix string) []wire.Job {
-	jobs := slices.DeleteFunc(l.load(view, ns, l.IDs(view)[ns], prefix), func(j wire.Job) bool { return service != "" && j.Service != service })
+	l.forgetEmptied(view)
+	jobs := slices.DeleteFunc(l.load(view, ns, idsIn(view, ns), prefix), func(j wire.Job) bool { return service != "" && j.Service != service })
 
 	sorted := make([]wire.Job, 0, len(jobs))
 	for rank := range stateOrder {

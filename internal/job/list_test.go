@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
 )
 
 func TestListerFollowsEveryChange(t *testing.T) {
@@ -49,5 +50,24 @@ func TestPlainJobKeepsItsLastSuccess(t *testing.T) {
 		if j := Load(r.View, "a", "plain"); j.Wire(false).SucceededAt != want || j.State != wire.JobFailed || !j.IsPlain() {
 			t.Fatalf("after %d failures: got %+v, want a success at %d", i+1, j.Wire(true), want)
 		}
+	}
+}
+
+func TestListHasTheJobsOfOneNamespace(t *testing.T) {
+	r := newReplica()
+	for _, ns := range []string{"a", "b"} {
+		r.Apply(&registry.Ping{NS: ns, ID: ns + "-alive", TTL: 60_000})
+		r.Apply(&registry.Ping{NS: ns, ID: ns + "-dead", TTL: 60_000, Failed: true})
+		r.Apply(&registry.Grant{NS: ns, ID: ns + "-instance", TTL: 60_000})
+	}
+	r.Apply(declare("a-declared"))
+	r.Apply(r.plan(t, "a-recorded", Report{}))
+
+	var got []string
+	for _, j := range new(Lister).List(r.View, "a", "", "") {
+		got = append(got, j.ID)
+	}
+	if want := []string{"a-dead", "a-declared", "a-alive", "a-recorded"}; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -23,7 +23,8 @@ const (
 )
 
 // Sweeper works for one term of a leader. It stores new declarations and the expiries of leases, renews capped
-// leases, and reports the bad runs that no expiry reports. Its times are cluster time.
+// leases, and reports the bad runs that no expiry reports. A sweep examines only the jobs that have changed, or
+// whose time has come. Its times are cluster time.
 type Sweeper struct {
 	View   ledger.View
 	Commit func(context.Context, registry.Command) (registry.Result, error)
@@ -35,20 +36,13 @@ type Sweeper struct {
 	since, next int64  // of the first and the next sweep
 	resumed     int64  // of the first sweep after the last stall
 	origin      uint64 // see basis
-	known       map[core.Identity]swept
+	queue       *queue // nil before the first sweep
 }
 
-// swept says until when a job needs nothing, unless its basis changes.
-type swept struct {
-	basis
-	until  int64
-	found  *incident.Found
-	advice string
-}
-
-// Advice returns Job.Advice. It loads the job only if the last sweep has found another advice than the known one.
+// Advice returns Job.Advice. Call it after a sweep. It loads the job only if the sweep has found another advice
+// than the known one.
 func (s *Sweeper) Advice(ns, id, known string) string {
-	if s.known[core.Identity{NS: ns, ID: id}].advice == known {
+	if s.queue.advice[core.Identity{NS: ns, ID: id}] == known {
 		return known
 	}
 	return Load(s.View, ns, id).Advice()
@@ -56,61 +50,97 @@ func (s *Sweeper) Advice(ns, id, known string) string {
 
 // Sweep commits what is due, and returns how many jobs it has tried to commit.
 func (s *Sweeper) Sweep(ctx context.Context) (int, error) {
-	var now int64
+	now, isDue := s.begin()
+	if !isDue {
+		return 0, nil
+	}
+
+	s.queue.follow(s.View, now)
+	commands := s.collect(now)
+
+	s.next = now
+	if len(commands) < maxSwept {
+		s.next = now + sweepEveryMS
+		s.Findings = s.queue.findings()
+	}
+	return len(commands), s.commit(ctx, commands)
+}
+
+// begin reads the clock, and notices a restore or a stall.
+func (s *Sweeper) begin() (now int64, isDue bool) {
 	var origin uint64
 	s.View(func(r *registry.Replica, mono time.Duration) {
 		now, origin = int64(r.ClusterNow(mono)), r.Origin()
 	})
-	if s.known == nil || origin != s.origin { // a restore replaces cluster time
-		s.since, s.resumed, s.origin, s.known = now, now, origin, nil
-	} else if now < s.next {
-		return 0, nil
-	} else if now > s.next+sweepRetryMS {
+
+	switch {
+	case s.queue == nil || origin != s.origin: // a restore replaces cluster time
+		s.since, s.resumed = now, now
+		s.origin = origin
+		s.queue = newQueue()
+	case now < s.next:
+		return now, false
+	case now > s.next+sweepRetryMS:
 		s.resumed = now
 	}
-	commands, findings := s.collect(now)
-	if s.next = now; len(commands) < maxSwept {
-		s.next, s.Findings = now+sweepEveryMS, findings
+	return now, true
+}
+
+// collect examines the jobs that are due, the earliest first, until it has maxSwept commands.
+func (s *Sweeper) collect(now int64) (commands []*registry.WriteJob) {
+	for len(commands) < maxSwept {
+		who, isDue := s.queue.firstDue(now)
+		if !isDue {
+			break
+		}
+
+		result, command := s.sweepJob(who, now)
+		s.queue.settle(who, result)
+		if command != nil {
+			commands = append(commands, command)
+		}
+		runtime.Gosched() // renewals go first
 	}
+	return commands
+}
+
+// swept is what a sweep has learned of a job.
+type swept struct {
+	basis
+	until  int64 // the job needs nothing before then, unless its basis changes
+	found  *incident.Found
+	advice string
+}
+
+// sweepJob examines a job. The command is nil if nothing needs a commit.
+func (s *Sweeper) sweepJob(who core.Identity, now int64) (swept, *registry.WriteJob) {
+	j := Load(s.View, who.NS, who.ID)
+	found, changesAt := j.finding() // before examine, whose changes may not be committed
+	until := min(s.examine(j), changesAt)
+	result := swept{basis: j.basis, until: max(until, now+1), found: found, advice: j.Advice()}
+
+	command := j.Command(s.MaxTTL)
+	if command != nil {
+		result.until = now + min(sweepRetryMS, leaseCap(s.MaxTTL)/4)
+	}
+	return result, command
+}
+
+// commit commits commands side by side, and returns the first error.
+func (s *Sweeper) commit(ctx context.Context, commands []*registry.WriteJob) error {
 	errs := make([]error, len(commands))
 	var commits sync.WaitGroup
 	for i, c := range commands {
 		commits.Go(func() {
 			result, err := s.Commit(ctx, c)
-			if errs[i] = err; err == nil && result.Code != core.OK && result.Code != core.Superseded {
-				errs[i] = fmt.Errorf("job %s of namespace %s exceeds the limit of jobs or of namespaces", c.Ping.ID, c.Ping.NS)
+			if err == nil && result.Code != core.OK && result.Code != core.Superseded {
+				err = fmt.Errorf("job %s of namespace %s exceeds the limit of jobs or of namespaces", c.Ping.ID, c.Ping.NS)
 			}
+			errs[i] = err
 		})
 	}
 	commits.Wait()
-	return len(commands), cmp.Or(errs...)
-}
-
-func (s *Sweeper) collect(now int64) (commands []*registry.WriteJob, findings []incident.Found) {
-	known := make(map[core.Identity]swept, len(s.known))
-	for _, who := range ledger.JobIDs(s.View) {
-		if _, done := known[who]; done {
-			continue
-		}
-		var current basis
-		s.View(func(r *registry.Replica, _ time.Duration) { current = readBasis(r, who) })
-		last := s.known[who]
-		if (last.basis != current || now >= last.until) && len(commands) < maxSwept {
-			j := Load(s.View, who.NS, who.ID)
-			found, changesAt := j.finding() // before examine, whose changes may not be committed
-			last = swept{basis: j.basis, until: min(s.examine(j), changesAt), found: found, advice: j.Advice()}
-			if c := j.Command(s.MaxTTL); c != nil {
-				commands, last.until = append(commands, c), now+min(sweepRetryMS, leaseCap(s.MaxTTL)/4)
-			}
-			runtime.Gosched() // renewals go first
-		}
-		known[who] = last
-		if last.found != nil {
-			findings = append(findings, *last.found)
-		}
-	}
-	s.known = known
-	return commands, findings
+	return cmp.Or(errs...)
 }
 
 // examine reports the bad runs of a job, and returns until when it needs nothing else.

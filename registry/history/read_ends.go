@@ -73,5 +73,16 @@ func (r *Reader) NewestPingedEnds() iter.Seq[*End] {
 	return maps.Values(r.ends.lists[pingedEnds].newest)
 }
 
+// NewestPingedEndsIn is NewestPingedEnds for one namespace. It compares the keys of the others, and reads none of their records.
+func (r *Reader) NewestPingedEndsIn(ns string) iter.Seq[*End] {
+	return func(yield func(*End) bool) {
+		for who, end := range r.ends.lists[pingedEnds].newest {
+			if who.NS == ns && !yield(end) {
+				return
+			}
+		}
+	}
+}
+
 // CountEnds returns the number of kept end records.
 func (r *Reader) CountEnds() int { return len(r.ends.byEpoch) }

@@ -78,6 +78,7 @@ func (t *Table) Load(epoch uint64, rec *Record) error {
 	l.setState(rec.grant.State, rec.resumes)
 	if l.IsPinged() {
 		t.pingedAt[epoch] = rec.pingedAt
+		t.pingedIn.add(rec.grant.NS, epoch)
 		l.Seq = rec.seq
 		l.Renewals = rec.seq
 		l.Renewed = rec.renewed

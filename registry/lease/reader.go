@@ -20,6 +20,7 @@ type Reader struct {
 	children childIndex
 	holds    map[holdScope]*Hold
 	pingedAt map[uint64]uint64 // by epoch: cluster time of the last ping of each pinged lease
+	pingedIn pingedIndex
 	ends     EndRecords
 
 	packedBytes int // of all leases

@@ -30,6 +30,7 @@ func (t *Table) Init(shared *core.State, ends EndRecords) {
 		children: newChildIndex(),
 		holds:    make(map[holdScope]*Hold),
 		pingedAt: make(map[uint64]uint64),
+		pingedIn: pingedIndex{},
 		ends:     ends,
 	}
 
@@ -62,6 +63,7 @@ func (t *Table) Add(g *Grant) uint32 {
 	l.Revision = t.core.Revision
 	if l.IsPinged() {
 		t.pingedAt[l.Epoch] = t.core.ClusterMS
+		t.pingedIn.add(g.NS, l.Epoch)
 	}
 
 	t.countLease(g.NS, g.Spec.Service, l)
@@ -110,7 +112,10 @@ func (t *Table) Remove(slot uint32) {
 	t.children.unsettle(l.Epoch)
 	t.markGroupChanged(g)
 	t.core.Sum -= t.digest(l) + l.digestRenewals()
-	delete(t.pingedAt, l.Epoch)
+	if l.IsPinged() {
+		delete(t.pingedAt, l.Epoch)
+		t.pingedIn.remove(ns, l.Epoch)
+	}
 	t.index.removeLease(slot)
 	t.epochs.Remove(hashEpoch(l.Epoch), slot)
 	t.ids.Remove(t.ids.Hash(slot), slot)

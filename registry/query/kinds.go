@@ -44,6 +44,20 @@ func (r *Reader) PingedIdentities() (list []core.Identity) {
 	return list
 }
 
+// PingedIDs is PingedIdentities for one namespace.
+func (r *Reader) PingedIDs(ns string) (ids []string) {
+	for epoch := range r.leases.PingedIn(ns) {
+		_, id, _ := r.leases.Holder(epoch)
+		ids = append(ids, id)
+	}
+	for end := range r.history.NewestPingedEndsIn(ns) {
+		if end.Died() {
+			ids = append(ids, end.ID)
+		}
+	}
+	return ids
+}
+
 // LatestSpec returns the spec of the live lease of an id, or else that of its end record.
 func (r *Reader) LatestSpec(ns, id string) (lease.Spec, bool) {
 	if l, alive := r.leases.Get(ns, id); alive {

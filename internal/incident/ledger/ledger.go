@@ -68,14 +68,32 @@ func JobKeys(who core.Identity) (job, expectation, heartbeats tables.Key) {
 	return job, expectation, tables.Key{Table: tables.RunHeartbeats, NS: who.NS, Name: who.ID}
 }
 
+// JobOf returns the id to which one of the JobKeys belongs. It returns false for any other key.
+func JobOf(k tables.Key) (_ core.Identity, ok bool) {
+	if k.Table == tables.Jobs || k.Table == tables.RunHeartbeats {
+		return core.Identity{NS: k.NS, ID: k.Name}, true
+	}
+
+	id, ok := k.DeclaredID()
+	return core.Identity{NS: k.NS, ID: id}, ok
+}
+
 // JobIDs returns the ids that have the record of a job, or an expectation. They are in no order, and may be repeated.
-func JobIDs(view View) (ids []core.Identity) {
+func JobIDs(view View) []core.Identity { return jobIDs(view, (*tables.Reader).List) }
+
+// JobIDsIn is JobIDs for one namespace.
+func JobIDsIn(view View, ns string) []core.Identity {
+	return jobIDs(view, func(r *tables.Reader, table uint8) []record { return r.ListIn(table, ns) })
+}
+
+func jobIDs(view View, list func(r *tables.Reader, table uint8) []record) (ids []core.Identity) {
 	for _, table := range [...]uint8{tables.Jobs, tables.Expectations} {
 		var records []record
-		view(func(r *registry.Replica, _ time.Duration) { records = r.Tables().List(table) })
+		view(func(r *registry.Replica, _ time.Duration) { records = list(r.Tables(), table) })
+
 		for _, r := range records {
-			if id, ofID := strings.CutPrefix(r.Name, wire.SubjectInstance+"/"); ofID || table == tables.Jobs {
-				ids = append(ids, core.Identity{NS: r.NS, ID: id})
+			if who, ok := JobOf(r.Key); ok {
+				ids = append(ids, who)
 			}
 		}
 	}

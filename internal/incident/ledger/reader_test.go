@@ -86,7 +86,9 @@ func sameValues[T any](a, b []T) bool {
 }
 
 func TestUnchangedRecordsKeepTheirPointersAndSlices(t *testing.T) {
-	open := func(id uint64) record { return newRecord(tables.OpenIncidents, "", idName(id), incident.Incident{ID: id}) }
+	open := func(id uint64) record {
+		return newRecord(tables.OpenIncidents, "", idName(id), incident.Incident{ID: id})
+	}
 	ended := func(id uint64) record {
 		return newRecord(tables.History, "", idName(id), incident.Incident{ID: id, Ended: 1, Outcome: wire.OutcomeRecovered})
 	}
