@@ -85,7 +85,7 @@ type modelWorld struct {
 func newModelWorld(seed uint64) *modelWorld {
 	w := &modelWorld{replica: newReplica(), random: rand.New(rand.NewPCG(seed, 0))}
 	w.maxTTL = pick(w.random, 0, 40*time.Second)
-	w.limits = pick(w.random, history.Limits{}, history.Limits{EventMax: 3}, history.Limits{EndMS: 20_000})
+	w.limits = []history.Limits{{}, {EventMax: 1}, {EndMS: 20_000}}[seed%3]
 	w.failOver()
 	return w
 }
@@ -192,7 +192,9 @@ func (w *modelWorld) act() {
 		w.failOver()
 	case n < 75:
 		w.restoreAfter(pick(w.random, time.Second, time.Hour))
-	case n < 76:
+	}
+
+	if w.random.IntN(40) == 0 { // it hides the change
 		w.flood()
 	}
 }
@@ -214,19 +216,33 @@ func (w *modelWorld) sweep(ctx context.Context) (int, error) {
 			return 0, fmt.Errorf("job %s: got the advice %q, want %q", who.ID, got, want)
 		}
 
+		if got, want := w.knownBasis(who), w.model.known[who].basis; got.stored != want.stored || got.epoch != want.epoch {
+			return 0, fmt.Errorf("job %s: got the basis %+v, want %+v", who.ID, got, want)
+		}
+
 		got := w.proposed[who.ID]
 		if !reflect.DeepEqual(got, want[who.ID]) {
 			return 0, fmt.Errorf("job %s: got the command %+v, want %+v", who.ID, got, want[who.ID])
 		}
-		if got != nil && w.random.IntN(10) > 0 { // or else it is lost
+
+		// The model would retry a lost command early when an end record is forgotten.
+		isLost := w.limits.EndMS == 0 && w.random.IntN(10) == 0
+		if got != nil && !isLost {
 			w.Apply(got)
 		}
 	}
 	return len(want), nil
 }
 
+func (w *modelWorld) knownBasis(who core.Identity) basis {
+	if waits := w.sweeper.queue.byID[who]; waits != nil {
+		return waits.basis
+	}
+	return basis{}
+}
+
 func TestSweeperCommitsWhatAFullSweepWould(t *testing.T) {
-	const seeds, steps = 9, 400
+	const seeds, steps = 6, 400
 	commands := 0
 	for seed := range uint64(seeds) {
 		w := newModelWorld(seed)

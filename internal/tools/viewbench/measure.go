@@ -50,11 +50,28 @@ func measure(ctx context.Context, c *cluster, o options, size setup) error {
 		if !ok {
 			return fmt.Errorf("unknown row %q", name)
 		}
+		if name != "start" {
+			if err := b.settle(ctx); err != nil {
+				return err
+			}
+		}
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
 	return b.memory(ctx)
+}
+
+// settle waits until no lease changes. After a long stop the leader corrects the deadline of every job.
+func (b *bench) settle(ctx context.Context) error {
+	var last, node struct{ Revision uint64 }
+	for {
+		if err := b.call(ctx, http.MethodGet, "/v1/alive?limit=1", nil, &node); err != nil || node == last {
+			return err
+		}
+		last = node
+		backoff.Sleep(ctx, 2*time.Second)
+	}
 }
 
 func printRow(name, format string, values ...any) {
