@@ -22,7 +22,7 @@ const (
 type forgetting struct {
 	mark      history.Mark
 	clusterMS uint64
-	checked   int // things and deaths
+	checked   int // about so many things
 }
 
 // forget drops what only dropped events and end records have shown. A follower thus knows about as much as one that
@@ -36,6 +36,7 @@ func (r *replay) forget() {
 	r.forgotten = forgetting{mark: r.mark, clusterMS: r.clusterMS}
 	for _, n := range r.rosters {
 		n.forget()
+		runtime.Gosched() // renewals go first
 	}
 	r.work += r.forgotten.checked / cheapPerThing
 }
@@ -61,6 +62,7 @@ func (n *roster) forgetService(s *service) {
 	r := n.replay
 	isDropped := func(d death) bool { return r.hasDropped(d.epoch, d.at) }
 
+	r.forgotten.checked += len(s.points) / cheapPerThing
 	if old := s.countOldPoints(r.keptSince, r.wall); old > 0 {
 		s = r.change(n.name).draft(s.name)
 		s.points = slices.Clone(s.points[old:])
@@ -70,6 +72,7 @@ func (n *roster) forgetService(s *service) {
 		return
 	}
 
+	r.forgotten.checked += len(s.deaths) / cheapPerThing
 	if slices.ContainsFunc(s.deaths, isDropped) {
 		s = r.change(n.name).draft(s.name)
 		s.deaths = slices.DeleteFunc(slices.Clone(s.deaths), isDropped)
@@ -102,8 +105,5 @@ func (r *replay) retains(epoch uint64) (retained bool) {
 	r.read(func(replica *registry.Replica) { retained = replica.History().Retains(epoch) })
 
 	r.forgotten.checked++
-	if r.forgotten.checked%stepSize == 0 {
-		runtime.Gosched() // renewals go first
-	}
 	return retained
 }

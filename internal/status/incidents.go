@@ -95,7 +95,8 @@ func (r *replay) placeOf(in *incident.Incident) (place, bool) {
 	}
 
 	kind := in.Thing().Kind
-	if name == "" || kind != thing.Service && kind != thing.Instance && !in.StandsInForService() {
+	serves := kind == thing.Service || kind == thing.Instance || in.StandsInForService()
+	if name == "" || !serves {
 		return place{}, false
 	}
 	return place{r.change(in.NS), key{thing.Service, name}}, true

@@ -47,13 +47,22 @@ func findMachine(r *registry.Replica, ns, name string) (wire.Thing, bool) {
 		return wire.Thing{}, false
 	}
 
-	t.Kind, t.Name, t.ID, t.Service, t.Machine = thing.Machine, name, t.Name, "", ""
+	t.ID = t.Name
+	t.ThingRef = wire.ThingRef{Kind: thing.Machine, Name: name, State: t.State}
+	t.Service = ""
+	t.Machine = ""
+
+	restate := func(state, reason string) {
+		t.State = state
+		t.Reason = reason
+		t.Since = 0 // only its events know
+	}
 	if l, _ := r.Leases().Get(ns, t.ID); t.State == thing.Up && l.Spec.MetaValue(catalog.MetaFailedChecks) != "" {
-		t.State, t.Since, t.Reason = thing.Unhealthy, 0, words.Line(l.Spec.MetaValue(catalog.MetaFailedChecks), maxReason)
+		restate(thing.Unhealthy, words.Line(l.Spec.MetaValue(catalog.MetaFailedChecks), maxReason))
 	}
 	if t.State == thing.Up || t.State == thing.Unhealthy {
 		if reason := maintenanceIn(recordInMaintenance(r, ns, catalog.NodeKey(name))); reason != "" {
-			t.State, t.Since, t.Reason = thing.Draining, 0, reason
+			restate(thing.Draining, reason)
 		}
 	}
 	if t.State == thing.Held {

@@ -228,11 +228,17 @@ func (s *service) settle(when moment, keptSince int64) {
 	case n == 1 && s.past == nil && s.now < keptSince:
 		s.replaceLastPoint(p)
 	case n > 0 && s.points[n-1].alive == p.alive && s.points[n-1].trouble == p.trouble:
-	case n > 0 && s.points[n-1].at == p.at && (n == 1 || min(s.points[n-2].alive, p.alive) <= s.points[n-1].alive):
-		s.replaceLastPoint(p) // instances that start or end together; a dip stays
+	case n > 0 && s.points[n-1].at == p.at && !s.dipsBefore(p): // instances that start or end together
+		s.replaceLastPoint(p)
 	default:
 		s.points = append(s.points, p)
 	}
+}
+
+// dipsBefore reports whether the last point has fewer alive instances than both the one before it and the next.
+func (s *service) dipsBefore(next point) bool {
+	n := len(s.points)
+	return n > 1 && s.points[n-1].alive < min(s.points[n-2].alive, next.alive)
 }
 
 func (s *service) replaceLastPoint(p point) {

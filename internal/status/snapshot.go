@@ -132,7 +132,8 @@ func (s *Snapshot) recordsByNamespace() map[string][]*incident.Incident {
 	}
 
 	for _, in := range stored.Records {
-		if in.Hidden && in.Healthy < in.Wanted && in.Subject.Kind != wire.SubjectJob && !in.IsAboutRequests() {
+		isShort := in.Hidden && in.LacksInstances()
+		if isShort && in.Subject.Kind != wire.SubjectJob && !in.IsAboutRequests() {
 			records[in.NS] = append(records[in.NS], in)
 		}
 	}
