@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"strings"
 
-	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/trace"
 	"github.com/rollcall/rollcall/api/wire"
@@ -56,11 +55,8 @@ const (
 // The reader is much stricter than RFC 9112, so that no other reader of the same bytes (a
 // proxy before the node, package http) can find a different request in them. Lines end
 // with CR LF (section 2.2), a colon follows the name at once (section 5.1), no line is
-// folded (section 5.2), values are printable ASCII, one Content-Length of plain digits
-// gives the length of the body (section 6), and readField lists all headers that may occur.
-// Package http therefore answers requests with Origin, Cookie, Expect or
-// Transfer-Encoding, requests that close the connection, and registrations with
-// If-None-Match or without a body.
+// folded (section 5.2), and one Content-Length of plain digits gives the length of the
+// body (section 6). headerRules says which headers leave a request to package http.
 type hotRequest struct {
 	kind            hotKind
 	path, id, ns    []byte
@@ -74,8 +70,8 @@ type hotRequest struct {
 	proxied         bool // it has a header that proxies add
 	size            int  // of all of it
 
-	length                    int // of the body; 0 before it is known
-	typed, acceptable, traced bool
+	length        int // of the body; 0 before it is known
+	typed, traced bool
 }
 
 const hotProto = " HTTP/1.1"
@@ -144,99 +140,6 @@ func (q *hotRequest) requestLine(line []byte) bool {
 // isHotID is params.IsID for bytes. It leaves an id with percent-encoding to package http.
 func isHotID(id []byte) bool {
 	return len(id) > 0 && len(id) <= wire.MaxID && string(id) != "." && string(id) != ".." && params.IDAlphabet.ContainsOnlyBytes(id)
-}
-
-// readHeader reads one header line (RFC 9112 section 5).
-func (q *hotRequest) readHeader(line []byte) bool {
-	name, value, ok := bytes.Cut(line, []byte{':'})
-	if !ok {
-		return false
-	}
-	for _, b := range value {
-		if b < ' ' || b > '~' {
-			return false
-		}
-	}
-	return q.readField(name, bytes.Trim(value, " "))
-}
-
-// longestField is the length of the longest name in readField.
-const longestField = len(wire.HeaderBackground)
-
-// readField reads a header. It returns false for a header, or a value, that a loop does not
-// know. Headers that the API ignores may be repeated.
-func (q *hotRequest) readField(name, value []byte) bool {
-	var lower [longestField]byte
-	if len(name) > len(lower) {
-		return false
-	}
-	for i, b := range name {
-		if b >= 'A' && b <= 'Z' {
-			b += 'a' - 'A'
-		}
-		lower[i] = b
-	}
-	switch string(lower[:len(name)]) {
-	case "host":
-		return setOnce(&q.host, value) && params.HostAlphabet.ContainsOnlyBytes(value)
-	case "content-length":
-		return q.contentLength(value)
-	case "content-type":
-		return markSeen(&q.typed) && string(value) == wire.TypeJSON
-	case "accept":
-		return markSeen(&q.acceptable) && (string(value) == wire.TypeJSON || string(value) == "*/*")
-	case "x-request-id":
-		return setOnce(&q.requestID, value) && len(value) <= wire.MaxRequestID
-	case "idempotency-key":
-		return q.kind == hotRegistration && setOnce(&q.key, value) && len(value) <= wire.MaxKey
-	case "authorization":
-		return setOnce(&q.authorization, value)
-	case "traceparent":
-		if q.trace = trace.Parse(value); !markSeen(&q.traced) {
-			q.trace = trace.Parent{} // as trace.Of does with two
-		}
-		return true
-	case "rollcall-background":
-		return markSeen(&q.background) && bytes.EqualFold(value, []byte("true"))
-	case "connection":
-		return bytes.EqualFold(value, []byte("keep-alive"))
-	case "user-agent", "accept-encoding", "accept-language", "tracestate", "baggage":
-		return true
-	case "x-forwarded-for":
-		q.proxied = true
-		return q.kind != hotRegistration || setOnce(&q.forwardedFor, value)
-	case "forwarded", "via", "x-forwarded-host", "x-forwarded-proto", "x-real-ip":
-		q.proxied = true
-		return true
-	}
-	return false
-}
-
-// setOnce stores the value of a header that may be given once and not empty.
-func setOnce(to *[]byte, value []byte) bool {
-	first := *to == nil && len(value) > 0
-	*to = value
-	return first
-}
-
-func markSeen(seen *bool) bool {
-	was := *seen
-	*seen = true
-	return !was
-}
-
-// contentLength reads digits without a leading zero (RFC 9112 section 6.2).
-func (q *hotRequest) contentLength(value []byte) bool {
-	if q.length != 0 || len(value) == 0 || len(value) > len("2048") || value[0] == '0' {
-		return false
-	}
-	for _, b := range value {
-		if !codec.IsDigit(b) {
-			return false
-		}
-		q.length = q.length*10 + int(b-'0')
-	}
-	return true
 }
 
 // readBody reads the body, which begins at index at.

@@ -8,17 +8,17 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// proxyHeaders are the headers that proxies add. Caddy, Traefik, Envoy, cloudflared and ngrok add some by
+// ProxyHeaders are the headers that proxies add. Caddy, Traefik, Envoy, cloudflared and ngrok add some by
 // default; nginx and HAProxy add none unless they are told to. A page of another origin cannot add one,
 // because no preflight allows it.
-var proxyHeaders = []string{
+var ProxyHeaders = []string{
 	"X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Proto", "Forwarded", "Via",
 	"X-Real-Ip", "X-Client-Ip", "True-Client-Ip", "Cf-Connecting-Ip",
 }
 
 // proxyHeader returns the name of a request's header that proxies add, or "".
 func proxyHeader(r *http.Request) string {
-	for _, name := range proxyHeaders {
+	for _, name := range ProxyHeaders {
 		if len(r.Header[name]) > 0 {
 			return name
 		}

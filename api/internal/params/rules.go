@@ -57,6 +57,9 @@ var (
 // HostAlphabet has the characters that a loop knows in a Host: no user, escape or zone.
 var HostAlphabet = newAlphabet(".:-_[]")
 
+// TokenAlphabet has the characters of a header's name (RFC 9110 section 5.6.2).
+var TokenAlphabet = newAlphabet("!#$%&'*+-.^_`|~")
+
 // IsName is the rule of namespaces, services and node ids.
 func IsName(text string) string {
 	if text == "" || len(text) > wire.MaxName || !NameAlphabet.ContainsOnly(text) {
