@@ -50,6 +50,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/connlimit"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
+	"github.com/rollcall/rollcall/internal/lib/rawio"
 	"github.com/rollcall/rollcall/internal/secret"
 )
 
@@ -108,7 +109,8 @@ func (TCP) Listen(addr string) (net.Listener, error) {
 // Dial connects to addr.
 func (TCP) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	dialer := net.Dialer{KeepAliveConfig: keepAlive}
-	return dialer.DialContext(ctx, "tcp", addr)
+	conn, err := dialer.DialContext(ctx, "tcp", addr)
+	return rawio.Wrap(conn), err
 }
 
 const (
@@ -252,7 +254,7 @@ func (p *Port) acceptConns() {
 			continue
 		}
 		pause = 0
-		p.admitConn(conn)
+		p.admitConn(rawio.Wrap(conn))
 	}
 }
 

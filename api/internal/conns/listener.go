@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/lib/fdlimit"
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
+	"github.com/rollcall/rollcall/internal/lib/rawio"
 )
 
 // Config says what a listener accepts, and who serves its connections.
@@ -101,7 +102,7 @@ func (l *listener) acceptLoop() {
 	for {
 		c, err := fdlimit.Accept(l.Listener)
 		if err == nil {
-			l.admitConn(c)
+			l.admitConn(rawio.Wrap(c))
 			l.Gates.Accept.Wait()
 			continue
 		}

@@ -28,6 +28,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
+	"github.com/rollcall/rollcall/internal/lib/rawio"
 	"github.com/rollcall/rollcall/internal/sdk/bootclock"
 )
 
@@ -222,7 +223,8 @@ func (c *Client) newTransport(host string, most int) *http.Transport {
 	return &http.Transport{
 		Proxy: func(req *http.Request) (*url.URL, error) { return c.Proxy(req) },
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-			return c.Dial(ctx, network, address)
+			conn, err := c.Dial(ctx, network, address)
+			return rawio.Wrap(conn), err
 		},
 		DialTLSContext:         c.dialTLS,
 		TLSClientConfig:        c.Credentials.TLSConfig(host), // in the tunnel of a proxy
@@ -252,7 +254,7 @@ func (c *Client) dialTLS(ctx context.Context, network, address string) (net.Conn
 		}
 	}
 
-	conn := tls.Client(plain, c.Credentials.TLSConfig(host))
+	conn := tls.Client(rawio.Wrap(plain), c.Credentials.TLSConfig(host))
 	if err := conn.HandshakeContext(ctx); err != nil {
 		plain.Close()
 		if !IsUntrusted(err) {
