@@ -119,3 +119,8 @@ func UntilTick(last time.Time, period time.Duration) time.Duration {
 	next := last.Add(period + grid/16) // the last tick may have been a little early
 	return time.Until(next) - time.Duration(next.UnixNano())%grid
 }
+
+// UntilNextTick returns the time until the next moment at which background loops wake up.
+func UntilNextTick() time.Duration {
+	return tickGrid - time.Duration(time.Now().UnixNano())%tickGrid
+}
