@@ -51,6 +51,7 @@ bin/peers --write docs/internals/benchmarks.md \
 	${WORKS:+--works "$WORKS"} \
 	${ROUNDS:+--rounds "$ROUNDS"} \
 	${DURATION:+--duration "$DURATION"} \
+	${WINDOW:+--window "$WINDOW"} \
 	${PORTS:+--ports "$PORTS"} \
 	${baseline:+--baseline "$baseline"} \
 	${client:+--baseline-client "$client"} \

@@ -63,6 +63,7 @@ type options struct {
 	workloads []string // names from workloadNames; default: all but those on request
 	rounds    int
 	duration  time.Duration // of each measurement that goes on for a while
+	window    time.Duration // in which the cost of keeping leases is measured
 	ports     int           // the first of portsNeeded ports
 	rollcall  string        // path of the binary
 	baseline  string        // path of another rollcall, which is measured too; empty: none
@@ -87,6 +88,7 @@ func parseOptions(args []string, usage io.Writer) (options, error) {
 	f.StringVar(&named, "works", "", "of "+strings.Join(workloadNames(), ",")+"; all but crowd unless given")
 	f.IntVar(&o.rounds, "rounds", minRounds, "how often everything is measured; 0 only shows the saved results")
 	f.DurationVar(&o.duration, "duration", 2*time.Second, "of each measurement")
+	f.DurationVar(&o.window, "window", fullWindow, "in which the workloads ordinary, thousand and client measure CPU time")
 	f.IntVar(&o.ports, "ports", 18900, fmt.Sprintf("the first of %d ports on the loopback", portsNeeded))
 	f.StringVar(&o.rollcall, "rollcall", "bin/rollcall", "the binary of rollcall")
 	f.StringVar(&o.baseline, "baseline", "", "another binary of rollcall, which is measured as one more system")
@@ -111,6 +113,8 @@ func (o *options) validate(rest []string) error {
 		return fmt.Errorf("%w: --rounds %d: want 0 to 100", errUsage, o.rounds)
 	case o.duration <= 0 || o.duration > 10*time.Minute:
 		return fmt.Errorf("%w: --duration %v: want more than 0, at most 10m", errUsage, o.duration)
+	case o.window < ordinaryTTL/3 || o.window > time.Minute:
+		return fmt.Errorf("%w: --window %v: want 3.4s, which is one renewal interval, to 1m", errUsage, o.window)
 	case o.syncDelay < 0 || o.syncDelay > 100*time.Millisecond:
 		return fmt.Errorf("%w: --sync-delay %v: want 0 to 100ms", errUsage, o.syncDelay)
 	case o.people < roomSize || o.people > 100_000 || o.people%roomSize != 0:
@@ -188,6 +192,7 @@ func measureAll(ctx context.Context, o options, selected []*workload, at *place,
 		place: at, rollcall: o.rollcall, driver: o.rollcall, checkout: o.checkout, jsClient: filepath.Join(o.checkout, jsBundle),
 		duration: o.duration, size: fullSizes(), syncsDelayed: o.syncDelay > 0,
 	}
+	b.size.window = o.window
 	b.size.rooms = o.people / roomSize
 	b.steal = stealGuard{read: readSteal, budget: stealBudget}
 	var failures error

@@ -120,7 +120,7 @@ func checkPeer(ctx context.Context, t *testing.T, b *bench, w *workload, p *peer
 // findZeros returns an error for every entry of a peer without a figure above 0.
 func (r *run) findZeros(p *peer) (all error) {
 	w := r.workload
-	mayBeZero := slices.Contains([]string{"memory", "storm", "ordinary"}, w.name) // and a lease may end a little early
+	mayBeZero := slices.Contains([]string{"memory", "storm", "ordinary", "thousand"}, w.name) // and a lease may end a little early
 	for _, e := range w.entries {
 		if got := r.result.Samples[e.label]; e.peer == p && (len(got) != 1 || !(got[0][0] > 0) && !mayBeZero) {
 			all = errors.Join(all, fmt.Errorf("%s: %s: samples %v", w.name, e.label, got))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/procfs"
 	"github.com/rollcall/rollcall/internal/localcluster"
+	"golang.org/x/sys/unix"
 )
 
 // thisProgram is the path by which this program starts itself as a server.
@@ -136,13 +137,20 @@ func tryLock(dir string) (*os.File, error) {
 // cpuTime returns the CPU time that the processes have used since they started.
 func cpuTime(processes []*localcluster.Process) (sum time.Duration, err error) {
 	for _, p := range processes {
-		stat, err := readProc(p, procfs.Proc.Stat)
-		if err != nil {
-			return 0, err
+		var used unix.Timespec
+		if err := unix.ClockGettime(cpuClockOf(p.PID()), &used); err != nil {
+			return 0, fmt.Errorf("read the CPU time of %s: %w", p.Name, err)
 		}
-		sum += time.Duration(stat.CPUTime() * float64(time.Second))
+		sum += time.Duration(used.Nano())
 	}
 	return sum, nil
+}
+
+// cpuClockOf is clock_getcpuclockid(3). That clock counts nanoseconds, whereas the 10 ms of /proc/PID/stat
+// are what an idle node uses in a second.
+func cpuClockOf(pid int) int32 {
+	const schedulerClock = 2 // CPUCLOCK_SCHED
+	return int32(^pid<<3 | schedulerClock)
 }
 
 // readProc reads one file of /proc for a process.

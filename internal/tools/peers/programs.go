@@ -102,6 +102,9 @@ func newResult(ctx context.Context, o options, w *workload) *result {
 
 		Libraries: make(map[library]string),
 	}
+	if o.window != fullWindow {
+		r.Run += fmt.Sprintf(" and `WINDOW=%v`", o.window)
+	}
 	if o.syncDelay > 0 {
 		r.Run += fmt.Sprintf(" and `SYNC_DELAY=%v ROUNDS=%d`", o.syncDelay, o.rounds)
 	}

@@ -187,13 +187,16 @@ type sizes struct {
 // fullPeople is the default of --people.
 const fullPeople = 4000
 
+// fullWindow is the default of --window.
+const fullWindow = 20 * time.Second
+
 // fullSizes are the sizes behind the tables in results.md.
 func fullSizes() sizes {
 	return sizes{
 		connections: 512, pipelines: 64, depth: 100, leases: 2048, batched: 16_000, batch: 1000,
 		writers: 64, listed: 1000, listers: 32, watchers: 500, changeEvery: 50 * time.Millisecond,
 		silentLeases: 10_000, silentTTL: 5 * time.Second, memoryLeases: 100_000, settle: 5 * time.Second, writesBeforeKill: 16,
-		keptLeases: 1000, clientLeases: 10_000, arrivals: ordinaryTTL / 3, window: 20 * time.Second,
+		keptLeases: 1000, clientLeases: 10_000, arrivals: ordinaryTTL / 3, window: fullWindow,
 		fewContenders: 50, manyContenders: 1000,
 		rooms: fullPeople / roomSize, joiners: 64, maxIdle: time.Minute,
 	}

@@ -29,17 +29,37 @@ type leaseKeeper interface {
 }
 
 func ordinaryWorkload() *workload {
+	w := keptLeasesWorkload(0, 100)
+	w.name = "ordinary"
+	w.title = "An ordinary installation"
+	w.about = "Each lease has a TTL of 10 s, and its own official Go client and connection. The clients start evenly over one renewal interval. " +
+		"5 s later the nodes are measured for 20 s, or for `WINDOW` after at most half of it, and then every lease must still be alive. " +
+		"Bytes are `write_bytes` of `/proc/PID/io`."
+
+	w.ratios = append(w.ratios, ratio{
+		work: "disk writes per node with 100 leases", ours: "rollcall, 100 leases", theirs: "etcd, 100 leases",
+		peer: "etcd*", column: 1, unit: "/day", lowerWins: true,
+	})
+	return w
+}
+
+func thousandWorkload() *workload {
+	w := keptLeasesWorkload(1000)
+	w.name = "thousand"
+	w.title = "A thousand clients"
+	w.about = "An ordinary installation with 1,000 leases."
+	return w
+}
+
+// keptLeasesWorkload returns a workload without texts, which measures the cost of each number of leases.
+func keptLeasesWorkload(counts ...int) *workload {
 	w := &workload{
-		name:  "ordinary",
-		title: "An ordinary installation",
-		about: "Each lease has a TTL of 10 s, and its own official Go client and connection. The clients start evenly over one renewal interval. " +
-			"5 s later the nodes are measured for 20 s, and then every lease must still be alive. Bytes are `write_bytes` of `/proc/PID/io`.",
 		columns: []column{
 			{"CPU of three nodes, of one core: median (min; max)", formatPercent},
 			{"written per node and day", func(bytes float64) string { return formatFigure(bytes/1e9) + " GB" }},
 		},
 	}
-	for _, n := range []int{0, 100, 1000} {
+	for _, n := range counts {
 		leases := formatCount(float64(n)) + " leases"
 		ours, theirs := "rollcall, "+leases, "etcd, "+leases
 		measure := on(func(ctx context.Context, b *bench, s leaseKeeper) (sample, error) {
@@ -48,11 +68,6 @@ func ordinaryWorkload() *workload {
 		w.entries = append(w.entries, &entry{rollcallPeer.afresh(), ours, goSDK, meansMajority, measure}, &entry{etcdPeer.afresh(), theirs, etcdClient, meansEtcdBeat, measure})
 		w.ratios = append(w.ratios, ratio{work: "CPU of three nodes with " + leases, ours: ours, theirs: theirs, peer: "etcd*", lowerWins: true})
 	}
-
-	w.ratios = append(w.ratios, ratio{
-		work: "disk writes per node with 100 leases", ours: "rollcall, 100 leases", theirs: "etcd, 100 leases",
-		peer: "etcd*", column: 1, unit: "/day", lowerWins: true,
-	})
 	return w
 }
 
@@ -124,7 +139,7 @@ func measureOneClient(ctx context.Context, b *bench, s leaseKeeper) (sample, err
 // measureKept returns what it costs to keep n leases: the percent of a core that the nodes take, the bytes
 // that each writes per day, and the percent that this process takes. It fails if a lease expired.
 func measureKept(ctx context.Context, b *bench, s leaseKeeper, n int) (sample, error) {
-	backoff.Sleep(ctx, b.size.settle)
+	backoff.Sleep(ctx, min(b.size.settle, b.size.window/2))
 	began, ownBefore := time.Now(), driver.OwnCPUTime()
 	cpuBefore, bytesBefore, errBefore := readCost(s)
 	backoff.Sleep(ctx, b.size.window)

@@ -67,8 +67,8 @@ type column struct {
 // workloads returns all workloads in the order in which they are done.
 func workloads() []*workload {
 	return []*workload{
-		yardstickWorkload(), singleWorkload(), renewWorkload(), bulkWorkload(), ordinaryWorkload(), oneClientWorkload(), grantWorkload(), listWorkload(),
-		lookupWorkload(), messageWorkload(), presenceWorkload(), crowdWorkload(),
+		yardstickWorkload(), singleWorkload(), renewWorkload(), bulkWorkload(), ordinaryWorkload(), thousandWorkload(), oneClientWorkload(),
+		grantWorkload(), listWorkload(), lookupWorkload(), messageWorkload(), presenceWorkload(), crowdWorkload(),
 		watchWorkload(), silenceWorkload(), memoryWorkload(), failoverWorkload(), lockWorkload(),
 	}
 }
