@@ -55,6 +55,9 @@ type Config struct {
 	OnRestore func(revision uint64)
 	// OnLeader is called when Raft has lost a leader or learned of one. It must not block.
 	OnLeader func()
+	// OnAccepted is called when a follower has accepted a request of its pipeline. Meanwhile it gets no
+	// heartbeats, so Transport alone cannot tell that it responds. OnAccepted must not block.
+	OnAccepted func(raft.ServerID)
 	// OnHung is called with true when Raft has waited 2 s for the disk or is stuck (see
 	// Store.Stuck), and with false when it continues. In between the node must drop its
 	// Raft traffic, so that the others elect another leader. See Store.WaitsForDisk for the exception.
@@ -105,6 +108,9 @@ func (c *Config) fillDefaults() error {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.FreeSpace == nil {
 		c.FreeSpace = func() (free, size uint64, err error) { return disk.Space(c.Dir.Path()) }
+	}
+	if c.OnAccepted == nil {
+		c.OnAccepted = func(raft.ServerID) {}
 	}
 	c.Calm = cmp.Or(c.Calm, 1)
 	c.FlushEvery = cmp.Or(c.FlushEvery, c.idlePeriod(time.Second))

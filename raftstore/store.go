@@ -228,6 +228,7 @@ func (s *Store) openSnapshots() (err error) {
 func (s *Store) raftTransport() raft.Transport {
 	return replication.NewTransport(s.cfg.Transport, replication.Config{
 		Log: s.log, CachedBytes: s.cfg.cachedLogBytes(), Elector: s.elector, Gate: s.gate, Progress: s.progress,
+		HoldHeartbeats: s.cfg.Multiplier >= 1, OnAccepted: s.cfg.OnAccepted,
 	})
 }
 

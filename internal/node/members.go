@@ -56,7 +56,7 @@ const unreachedPulses = uint64(2500 * time.Millisecond / pulse.Every)
 // it cannot connect.
 func (n *Node) cannotReachLeader(server string) bool {
 	return n.terms.Leading() != 0 && server != n.serverID &&
-		n.pulses.IsSilent(server, unreachedPulses) && n.replication.answersHeartbeats(raft.ServerID(server))
+		n.pulses.IsSilent(server, unreachedPulses) && n.replication.responds(raft.ServerID(server))
 }
 
 // contactOf tells membership when a server last answered, how far it had applied the log,

@@ -212,6 +212,7 @@ func (n *Node) openStore() (err error) {
 		OnApply:    n.publishOutcome,
 		OnRestore:  n.publishRestore,
 		OnLeader:   n.activity.Note,
+		OnAccepted: n.replication.noteResponse,
 		OnHung:     n.port.DropRaft,
 		OnFatal:    n.stopWithError,
 

@@ -29,7 +29,7 @@ type replication struct {
 	patience time.Duration          // how long a peer may take to answer a heartbeat
 
 	mu   sync.Mutex
-	last map[raft.ServerID]time.Time // when a peer last answered a heartbeat; mu guards it
+	last map[raft.ServerID]time.Time // see noteResponse; mu guards it
 }
 
 func newReplication(t *raft.NetworkTransport, leads func(term uint64) bool, patience time.Duration) *replication {
@@ -44,7 +44,7 @@ func (r *replication) AppendEntries(id raft.ServerID, at raft.ServerAddress, arg
 	}
 	err := send()
 	if err == nil {
-		r.noteAnswer(id)
+		r.noteResponse(id)
 	}
 	return err
 }
@@ -62,7 +62,7 @@ func (r *replication) retry(term uint64, send func() error) error {
 var errNoTakeover = errors.New("no response in time")
 
 // TimeoutNow asks a peer to lead. Raft takes no entries until this returns, and would wait 5 s for a
-// peer that hangs. So it gives up when the peer has not answered heartbeats either. For a peer that is
+// peer that hangs. So it gives up when the peer responds to nothing else either. For a peer that is
 // only slow it waits: if the leader asked another one, the two would split the vote.
 func (r *replication) TimeoutNow(id raft.ServerID, at raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	type answer struct {
@@ -81,7 +81,7 @@ func (r *replication) TimeoutNow(id raft.ServerID, at raft.ServerAddress, args *
 			*resp = a.resp
 			return a.err
 		case <-time.After(r.patience):
-			if !r.answersHeartbeats(id) {
+			if !r.responds(id) {
 				return errNoTakeover
 			}
 		}
@@ -93,8 +93,8 @@ func isHeartbeat(args *raft.AppendEntriesRequest) bool {
 	return len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.PrevLogTerm == 0 && args.LeaderCommitIndex == 0
 }
 
-// noteAnswer notes that a peer answered a heartbeat now.
-func (r *replication) noteAnswer(id raft.ServerID) {
+// noteResponse notes that a peer has responded to a heartbeat, or to a request of its pipeline, which replaces heartbeats.
+func (r *replication) noteResponse(id raft.ServerID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.last) >= peersMax {
@@ -103,9 +103,8 @@ func (r *replication) noteAnswer(id raft.ServerID) {
 	r.last[id] = time.Now()
 }
 
-// answersHeartbeats says that a peer answered a heartbeat within the election timeout, in
-// which Raft sends two to five.
-func (r *replication) answersHeartbeats(id raft.ServerID) bool {
+// responds reports whether a peer has responded within the election timeout, in which it gets two to five requests.
+func (r *replication) responds(id raft.ServerID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	last, known := r.last[id]
@@ -134,7 +133,7 @@ func (t reportingTransport) TimeoutNow(id raft.ServerID, at raft.ServerAddress, 
 // InstallSnapshot sends a snapshot. A follower that is down is no failure of this node.
 func (t reportingTransport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	err := t.replication.InstallSnapshot(id, at, args, resp, data)
-	if err == nil || t.answersHeartbeats(id) {
+	if err == nil || t.responds(id) {
 		t.tasks.Report(taskSendSnapshot.For(peer.NodeOf(string(id))), err)
 	}
 	return err

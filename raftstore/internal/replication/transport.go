@@ -46,6 +46,11 @@ type Config struct {
 	Elector     Elector
 	Gate        *raftfix.Gate // passes on the requests of other nodes
 	Progress    *Progress
+
+	// HoldHeartbeats lets a pipeline that works replace Raft's heartbeats. It needs followers that wait a second for their leader.
+	HoldHeartbeats bool
+	// OnAccepted is called when a follower has accepted a request of its pipeline.
+	OnAccepted func(raft.ServerID)
 }
 
 // quietTransport delays Raft's messages that contain nothing new. Every CommitTimeout
@@ -59,6 +64,7 @@ type Config struct {
 type quietTransport struct {
 	raft.Transport
 	Config
+	heartbeats *heartbeats
 }
 
 // Consumer returns the channel from which Raft reads the requests of other nodes.
@@ -73,7 +79,7 @@ type quietPreVote struct{ quietTransport }
 
 // NewTransport returns the transport for Raft, which sends through t.
 func NewTransport(t raft.Transport, cfg Config) raft.Transport {
-	quiet := quietTransport{t, cfg}
+	quiet := quietTransport{Transport: t, Config: cfg, heartbeats: new(heartbeats)}
 	if _, ok := t.(raft.WithPreVote); ok {
 		return &quietPreVote{quiet}
 	}
@@ -108,8 +114,12 @@ func Close(t raft.Transport) error {
 }
 
 // AppendEntries sends a request and waits for its answer. Raft uses it, and no
-// pipeline, when a leader begins and while a follower lags.
+// pipeline, for heartbeats, when a leader begins and while a follower lags.
 func (t *quietTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if t.HoldHeartbeats && isHeartbeat(args) {
+		t.heartbeats.hold(id)
+	}
+
 	args.LeaderCommitIndex = t.Log.LimitToSynced(args.LeaderCommitIndex)
 	if err := t.Elector.HoldForNonvoter(id, args); err != nil {
 		return err
@@ -143,10 +153,14 @@ func (t *quietTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Ser
 		return nil, err
 	}
 	t.Log.Release(id)
-	quiet := &quietPipeline{Config: t.Config, follower: id}
+	quiet := &quietPipeline{Config: t.Config, follower: id, heartbeats: t.heartbeats}
 	quiet.AppendPipeline = raftfix.DrainPipeline(p, func(f raft.AppendFuture) {
 		if f.Error() == nil {
 			t.Elector.NoteResponse(id, f.Request(), f.Response(), f.Start())
+		}
+		if f.Error() == nil && f.Response().Success {
+			t.heartbeats.noteAccepted(id, f.Start())
+			t.OnAccepted(id)
 		}
 		quiet.noteResponse(f.Request().Entries)
 	})
@@ -159,8 +173,15 @@ type quietPipeline struct {
 	raft.AppendPipeline
 	Config
 	follower        raft.ServerID
+	heartbeats      *heartbeats
 	sentCommitIndex uint64 // the last commit index that was sent
 	surplus         bool   // its last entries were committed without it; Progress.mu guards it
+}
+
+// Close closes the pipeline, and lets heartbeats pass.
+func (p *quietPipeline) Close() error {
+	defer p.heartbeats.noteClosed(p.follower)
+	return p.AppendPipeline.Close()
 }
 
 // AppendEntries sends a request. It first waits if the request has nothing new or
