@@ -199,9 +199,13 @@ func markSeen(seen *bool) bool {
 
 // contentLength reads digits without a leading zero (RFC 9112 section 6.2).
 func (q *hotRequest) contentLength(value []byte) bool {
-	if q.length != 0 || len(value) == 0 || len(value) > len("2048") || value[0] == '0' {
+	if q.length != 0 {
+		return false // the header is repeated
+	}
+	if len(value) == 0 || len(value) > len("2048") || value[0] == '0' {
 		return false
 	}
+
 	for _, b := range value {
 		if !codec.IsDigit(b) {
 			return false
