@@ -23,7 +23,6 @@ import (
 	"fmt"
 	"net/url"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -31,6 +30,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/lazyregexp"
 )
 
 // ErrConfig is returned for a configuration that cannot be driven.
@@ -72,8 +72,8 @@ func withDefaults[C any](cfg, defaults C) C {
 }
 
 var (
-	nameShape   = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
-	prefixShape = regexp.MustCompile(`^[A-Za-z0-9_~:@-][A-Za-z0-9._~:@-]{0,99}$`)
+	nameShape   = lazyregexp.New(`^[A-Za-z0-9._-]{1,64}$`)
+	prefixShape = lazyregexp.New(`^[A-Za-z0-9_~:@-][A-Za-z0-9._~:@-]{0,99}$`)
 )
 
 // prepare gives each endpoint a scheme and validates the target. The error wraps
@@ -88,7 +88,7 @@ func (t *Target) prepare(checks ...error) error {
 	return configError(
 		check(len(t.Endpoints) > 0, "no endpoint is given"),
 		checkEndpoints(t.Endpoints),
-		check(nameShape.MatchString(t.NS), "ns %q: want [A-Za-z0-9._-]{1,64}", t.NS),
+		check(nameShape().MatchString(t.NS), "ns %q: want [A-Za-z0-9._-]{1,64}", t.NS),
 		checkPrefix(t.Prefix),
 		errors.Join(checks...),
 	)
@@ -131,7 +131,7 @@ func checkTTL(ttl time.Duration) error {
 }
 
 func checkPrefix(prefix string) error {
-	return check(prefixShape.MatchString(prefix), "prefix %q: want up to 100 of [A-Za-z0-9._~:@-], not a dot first", prefix)
+	return check(prefixShape().MatchString(prefix), "prefix %q: want up to 100 of [A-Za-z0-9._~:@-], not a dot first", prefix)
 }
 
 func checkEndpoints(endpoints []string) error {

@@ -71,7 +71,7 @@ func (c *Config) validate(more ...error) error {
 		check(c.Pipeline >= 1 && c.Pipeline <= maxPipeline, "pipeline %d: want 1 to %d", c.Pipeline, maxPipeline),
 		check(c.Rate >= 0 && c.Rate <= 10_000_000, "rate %v: want 0 to 10,000,000", c.Rate),
 		checkCount("runs", c.Runs, maxRuns),
-		check(nameShape.MatchString(c.Service), "service %q: want [A-Za-z0-9._-]{1,64}", c.Service),
+		check(nameShape().MatchString(c.Service), "service %q: want [A-Za-z0-9._-]{1,64}", c.Service),
 		errors.Join(more...),
 	)
 }

@@ -8,10 +8,12 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/lib/lazyregexp"
 )
 
 // discordPath matches the path of a Discord webhook on any host, so also behind a proxy. Its group is the API version.
-var discordPath = regexp.MustCompile(`/api(?:/v(\d+))?/webhooks/\d{17,20}/[^/]+(?:/slack)?/?$`)
+var discordPath = lazyregexp.New(`/api(?:/v(\d+))?/webhooks/\d{17,20}/[^/]+(?:/slack)?/?$`)
 
 var discordHost = regexp.MustCompile(`(?i)(^|\.)discord(app)?\.com$`)
 
@@ -24,7 +26,7 @@ func IsDiscordHost(u *url.URL) bool { return discordHost.MatchString(u.Hostname(
 // DiscordPath returns the path at which a Discord webhook takes Slack's format, or else its own. It returns
 // any other path unchanged.
 func DiscordPath(path string, slack bool) string {
-	if !discordPath.MatchString(path) {
+	if !discordPath().MatchString(path) {
 		return path
 	}
 
@@ -36,7 +38,7 @@ func DiscordPath(path string, slack bool) string {
 }
 
 // IsDiscord reports whether the target is a Discord webhook.
-func (t *Target) IsDiscord() bool { return t.Discord || discordPath.MatchString(t.URL.Path) }
+func (t *Target) IsDiscord() bool { return t.Discord || discordPath().MatchString(t.URL.Path) }
 
 // requestURL adds wait=true for Discord, which otherwise reports success for a message that it fails to save.
 func (t *Target) requestURL() *url.URL {
@@ -79,7 +81,7 @@ func (t *Target) discordPause(retryAfter string, body []byte) (time.Duration, bo
 
 // discordVersion returns the API version in the URL, or 0.
 func (t *Target) discordVersion() (version int) {
-	if match := discordPath.FindStringSubmatch(t.URL.Path); match != nil {
+	if match := discordPath().FindStringSubmatch(t.URL.Path); match != nil {
 		version, _ = strconv.Atoi(match[1])
 	}
 	return version

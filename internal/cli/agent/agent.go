@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,6 +24,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/lazyregexp"
 	"github.com/rollcall/rollcall/internal/lib/textfile"
 	"github.com/rollcall/rollcall/internal/settings"
 )
@@ -123,8 +123,8 @@ func (o *options) run(cmd *cobra.Command) error {
 }
 
 var (
-	nodeName = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,63}$`)
-	hostName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,252}$`)
+	nodeName = lazyregexp.New(`^[a-z0-9][a-z0-9._-]{0,63}$`)
+	hostName = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._-]{0,252}$`)
 )
 
 // complete checks the flags, and fills in the defaults that need no network.
@@ -137,9 +137,9 @@ func (o *options) complete() error {
 	_, port, _ := net.SplitHostPort(o.ConsulAddr)
 	_, badPort := strconv.ParseUint(port, 10, 16)
 	switch {
-	case !nodeName.MatchString(o.Node):
+	case !nodeName().MatchString(o.Node):
 		return fmt.Errorf("%q cannot be the name of a node: give --node at most 64 letters, digits, dots, hyphens and underscores", o.Node)
-	case ip.IsUnspecified() || o.Address != "" && notIP != nil && !hostName.MatchString(o.Address):
+	case ip.IsUnspecified() || o.Address != "" && notIP != nil && !hostName().MatchString(o.Address):
 		return fmt.Errorf("--advertise %q: want an IP address or a host name by which others reach this machine, without a port", o.Address)
 	case o.TTL < time.Second || o.TTL > wire.MaxTTL:
 		return fmt.Errorf("--ttl %v: want at least 1s and at most %s", o.TTL, render.Duration(wire.MaxTTL))

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/lib/lazyregexp"
 )
 
 const cureFilter = "run rollcall server --check-config with the node's settings, correct the filter that it names, and reload the node"
@@ -39,7 +40,7 @@ type flaw struct {
 }
 
 // validID, like the other rules of this file, follows package api/internal/params, which only the API may import.
-var validID = regexp.MustCompile(`^[A-Za-z0-9._~:@+|='#-]{1,128}$`)
+var validID = lazyregexp.New(`^[A-Za-z0-9._~:@+|='#-]{1,128}$`)
 
 // chanceOf judges the value of a key by itself.
 func (s Spec) chanceOf(key, value string) chance {
@@ -47,14 +48,14 @@ func (s Spec) chanceOf(key, value string) chance {
 	case "namespace":
 		return neverUnless(validName.MatchString(value))
 	case "machine":
-		return neverUnless(validID.MatchString(value))
+		return neverUnless(validID().MatchString(value))
 	case "service":
 		return s.chanceOfName(value, validName, wire.MaxRoom)
 	case "id":
 		if value == "." || value == ".." {
 			return never
 		}
-		return s.chanceOfName(value, validID, wire.MaxID)
+		return s.chanceOfName(value, validID(), wire.MaxID)
 	case "tag":
 		if isText(value, wire.MaxTag) && strings.Contains(value, ", ") {
 			return unlikely

@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/textproto"
 	"net/url"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"github.com/wneessen/go-mail/smtp"
 
 	"github.com/rollcall/rollcall/internal/incident/notify"
+	"github.com/rollcall/rollcall/internal/lib/lazyregexp"
 	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/internal/webhook"
 )
@@ -38,7 +38,7 @@ const (
 
 var mailPorts = map[string]string{startTLS: "587", implicitTLS: "465", plainText: "25"}
 
-var validHelo = regexp.MustCompile(`^([\w.-]{0,253}|\[[\w.:]{1,50}\])$`)
+var validHelo = lazyregexp.New(`^([\w.-]{0,253}|\[[\w.:]{1,50}\])$`)
 
 // mailer sends each message over a connection of its own.
 type mailer struct {
@@ -67,7 +67,7 @@ func newMailer(address, from, helo string, to []string) (*mailer, error) {
 		return nil, errors.New("want a port from 1 to 65535")
 	case server.Scheme == plainText && server.User != nil:
 		return nil, errors.New("smtp+plain would send the password unencrypted: use smtp or smtps")
-	case !validHelo.MatchString(helo):
+	case !validHelo().MatchString(helo):
 		return nil, errors.New("helo: want a host name such as rollcall.example.com, or an address such as [192.0.2.1]")
 	case from == "" || len(to) == 0 || len(to) > maxRecipients:
 		return nil, fmt.Errorf("want a sender and 1 to %d recipients, as in from=rollcall@example.com,to=ops@example.com", maxRecipients)
