@@ -47,12 +47,25 @@ func Count[N int | uint64](n N, noun string) string {
 
 // Printable replaces control characters, which a terminal would act on.
 func Printable(s string) string {
+	if isPrintableASCII(s) {
+		return s
+	}
+
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {
 			return r
 		}
 		return '\uFFFD'
 	}, s)
+}
+
+func isPrintableASCII(s string) bool {
+	for i := range len(s) {
+		if s[i] < ' ' || s[i] > '~' {
+			return false
+		}
+	}
+	return true
 }
 
 // Line makes one line of at most limit bytes. It replaces control characters and direction
