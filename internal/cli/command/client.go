@@ -3,7 +3,6 @@ package command
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -21,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/quickjson"
 	"github.com/rollcall/rollcall/internal/protocol/apipath"
 	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/private"
@@ -100,7 +100,7 @@ func RequestJSON[T any](ctx context.Context, r *Client, q Request) (*T, []byte, 
 // DecodeResponse decodes the body of an answer into a new T.
 func DecodeResponse[T any](body []byte) (*T, error) {
 	v := new(T)
-	if err := json.Unmarshal(body, v); err != nil {
+	if err := quickjson.Unmarshal(body, v); err != nil {
 		return nil, fmt.Errorf("decode the response: %w", err)
 	}
 	return v, nil

@@ -168,17 +168,21 @@ func (c *aliveCommand) fetchLeases(ctx context.Context, r *command.Client, query
 	if !onePage {
 		query.Set("limit", strconv.Itoa(wire.MaxLimit))
 	}
+
+	var lists [][]wire.Lease
 	pages, err := command.FetchPages(ctx, r, wire.PathAlive, query, func(page *wire.AlivePage) string {
-		if all == nil {
-			all = page
-		} else {
-			all.Alive, all.Count = append(all.Alive, page.Alive...), all.Count+page.Count
-		}
+		all = cmp.Or(all, page)
+		lists = append(lists, page.Alive)
 		if onePage {
 			return ""
 		}
 		return page.NextCursor
 	})
+	if len(lists) > 1 {
+		all.Alive = slices.Concat(lists...)
+		all.Count = len(all.Alive)
+	}
+
 	command.WarnOfStaleness(warnings, pages.Header)
 	return all, pages.Bodies, err
 }
@@ -193,20 +197,29 @@ func joinPages(all *wire.AlivePage, bodies [][]byte) ([]byte, error) {
 	if len(bodies) == 1 {
 		return bodies[0], nil
 	}
-	type rawPage struct {
-		Revision uint64            `json:"revision"`
-		Count    int               `json:"count"`
-		Alive    []json.RawMessage `json:"alive"`
-	}
-	joined := rawPage{all.Revision, all.Count, []json.RawMessage{}}
+
+	joined := bytes.NewBuffer(fmt.Appendf(nil, `{"revision":%d,"count":%d,"alive":[`, all.Revision, all.Count))
+	joined.Grow(len(bodies) * len(bodies[0]))
+	separator := ""
 	for _, body := range bodies {
-		page, err := command.DecodeResponse[rawPage](body)
+		page, err := command.DecodeResponse[struct {
+			Alive json.RawMessage `json:"alive"`
+		}](body)
 		if err != nil {
 			return nil, err
 		}
-		joined.Alive = append(joined.Alive, page.Alive...)
+
+		leases := bytes.Trim(page.Alive, "[]")
+		if len(leases) == 0 {
+			continue
+		}
+		joined.WriteString(separator)
+		json.HTMLEscape(joined, leases)
+		separator = ","
 	}
-	return json.Marshal(joined)
+
+	joined.WriteString("]}")
+	return joined.Bytes(), nil
 }
 
 func (c *aliveCommand) printPages(w io.Writer, all *wire.AlivePage, bodies [][]byte) error {
