@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"sort"
 	"strconv"
 	"sync"
 	"time"
@@ -168,10 +169,12 @@ func (a dataAge) now(c bootclock.Clock) time.Duration {
 // leaseSet is one snapshot of a view, with the events that followed it. An update takes
 // constant time.
 type leaseSet struct {
-	byID   map[string]*wire.Lease
-	ready  int          // the number of leases that have a ReadyAddress
-	sorted []wire.Lease // the result of list; nil after a change
-	age    dataAge
+	byID  map[string]*wire.Lease
+	ready int // the number of leases that have a ReadyAddress
+	age   dataAge
+
+	sorted  []wire.Lease // the last result of list; nil if the next one starts over
+	changed []string     // the ids that have changed since then; at most len(sorted)
 }
 
 func newLeaseSet() *leaseSet { return &leaseSet{byID: make(map[string]*wire.Lease)} }
@@ -186,7 +189,9 @@ func (s *leaseSet) update(id string, l *wire.Lease) bool {
 	if old != nil && ReadyAddress(old) != "" {
 		s.ready--
 	}
-	if s.sorted = nil; l == nil {
+
+	s.noteChange(id)
+	if l == nil {
 		delete(s.byID, id)
 		return true
 	}
@@ -196,15 +201,47 @@ func (s *leaseSet) update(id string, l *wire.Lease) bool {
 	return true
 }
 
+func (s *leaseSet) noteChange(id string) {
+	if len(s.changed) < len(s.sorted) {
+		s.changed = append(s.changed, id)
+		return
+	}
+
+	s.sorted = nil
+	s.changed = nil
+}
+
 // list returns the leases sorted by id, and never nil.
 func (s *leaseSet) list() []wire.Lease {
-	if s.sorted == nil {
-		s.sorted = make([]wire.Lease, len(s.byID))
-		for i, id := range slices.Sorted(maps.Keys(s.byID)) {
-			s.sorted[i] = *s.byID[id]
-		}
+	switch {
+	case s.sorted == nil:
+		s.sorted = s.merge(slices.Collect(maps.Keys(s.byID)))
+	case len(s.changed) > 0:
+		s.sorted = s.merge(s.changed)
+		s.changed = nil
 	}
 	return s.sorted
+}
+
+// merge returns a copy of the last list in which these ids are up to date. It sorts only them.
+func (s *leaseSet) merge(ids []string) []wire.Lease {
+	slices.Sort(ids)
+	merged := make([]wire.Lease, 0, len(s.byID))
+	rest := s.sorted
+
+	for _, id := range slices.Compact(ids) {
+		i := sort.Search(len(rest), func(i int) bool { return rest[i].ID >= id })
+		merged = append(merged, rest[:i]...)
+		rest = rest[i:]
+
+		if len(rest) > 0 && rest[0].ID == id {
+			rest = rest[1:]
+		}
+		if l := s.byID[id]; l != nil {
+			merged = append(merged, *l)
+		}
+	}
+	return append(merged, rest...)
 }
 
 // lostAll reports whether s has none left of the leases, or of the ready instances, that the

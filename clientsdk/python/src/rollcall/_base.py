@@ -22,7 +22,7 @@ from ._feeds import Feed, Inbox
 from ._keeper import Keeper
 from ._pickling import Settings
 from ._reasons import note_program
-from ._records import Instance, ready_address
+from ._records import Instance
 from ._trust import Credentials, Path
 from ._view import Follower
 
@@ -175,7 +175,7 @@ class BaseView(_Named):
     @property
     def addresses(self) -> list[str]:
         """The HOST:PORT of each instance that has both, unless it is draining or a ticket has registered it."""
-        return list(filter(None, map(ready_address, self.instances)))
+        return list(self._core.resumed().addresses)
 
     @property
     def loaded(self) -> bool:

@@ -43,9 +43,11 @@ class Follower:
         self._cluster, self._state, self._meta = cluster, state, dict(meta or {})
         self._query = {"service": service, "tag": listed(tags), "prefix": prefix}
         self.instances: list[Instance] | None = None  # replaced, never modified, so any thread may read it
+        self.addresses: list[str] = []  # likewise
         self.error: RollcallError | None = None
         self.closed = False
         self._known: dict[str, Instance] = {}  # at the revision `_after`, without the filters of state and meta
+        self._address_of: dict[str, str | None] = {}  # the ready_address of each known id
         self._after: int | None = None
         self._current_at = self._keep_until = -math.inf
         self._changed = Notifier()
@@ -113,23 +115,34 @@ class Follower:
                 await self._poll(0, "linearizable")
                 return
             self._known = snapshot
+            self._address_of = {instance.id: ready_address(instance) for instance in snapshot.values()}
             if self._keep_until == -math.inf and self._lost_all():
                 self._current_at, self._keep_until = -math.inf, now() + EMPTY_GRACE
         for event in events:
             if event.instance:
                 self._known[event.id] = event.instance
+                self._address_of[event.id] = ready_address(event.instance)
             elif event.raw.get("certificate") or event.raw.get("leaves_filter"):
                 self._known.pop(event.id, None)
+                self._address_of.pop(event.id, None)
         if now() >= self._keep_until or not self._lost_all():
             if events or self._current_at == -math.inf:
-                self.instances = [instance for _, instance in sorted(self._known.items()) if self._matches(instance)]
+                self._publish()
             self._current_at, self._keep_until = now() - reply.age - reply.staleness_ms / 1000, -math.inf
         self._after, self.error = reply.data["next"], None  # last, so that a fork at any moment loses no event
         self._changed.notify()
 
+    def _publish(self) -> None:
+        ids = sorted(self._known)
+        if self._state or self._meta:
+            ids = [known for known in ids if self._matches(self._known[known])]
+
+        self.addresses = list(filter(None, map(self._address_of.get, ids)))
+        self.instances = list(map(self._known.__getitem__, ids))
+
     def _lost_all(self) -> bool:
         """Report whether the list would lose all of its addresses, or all of its instances."""
-        if any(map(ready_address, self.instances or ())):
+        if self.addresses:
             return not any(map(ready_address, filter(self._matches, self._known.values())))
         return bool(self.instances) and not self._known
 
