@@ -78,16 +78,16 @@ func (t *Table) relist(o *Owner) {
 	}
 }
 
-// listedNames returns, in order, up to limit online or offline devices or people of a namespace whose names have a
+// listedOwners returns, in order, up to limit online or offline devices or people of a namespace whose names have a
 // prefix and come after a name.
-func (r *Reader) listedNames(ns, prefix, after string, devices, online bool, limit int) (names []string) {
+func (r *Reader) listedOwners(ns, prefix, after string, devices, online bool, limit int) (owners []*Owner) {
 	first := &Owner{ns: ns, name: max(prefix, after+"\x00")}
 	r.lists[listingOf(devices, online)].AscendGreaterOrEqual(first, func(o *Owner) bool {
-		if len(names) >= limit || o.ns != ns || !strings.HasPrefix(o.name, prefix) {
+		if len(owners) >= limit || o.ns != ns || !strings.HasPrefix(o.name, prefix) {
 			return false
 		}
-		names = append(names, o.name)
+		owners = append(owners, o)
 		return true
 	})
-	return names
+	return owners
 }

@@ -1,8 +1,6 @@
 package presence
 
 import (
-	"slices"
-
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -14,8 +12,9 @@ type Presence struct {
 }
 
 // Of returns the presence of an owner.
-func (r *Reader) Of(ns, name string) Presence {
-	o := r.Find(ns, name)
+func (r *Reader) Of(ns, name string) Presence { return r.presenceOf(r.Find(ns, name)) }
+
+func (r *Reader) presenceOf(o *Owner) Presence {
 	if len(o.Devices) > 0 {
 		if status := r.statusAt(o.Devices[0]); status != lease.StatusInvisible {
 			return Presence{Online: true, Status: status}
@@ -53,25 +52,54 @@ type OwnerQuery struct {
 	Limit           int
 }
 
-// Owners returns the names of the selected owners, in order. An offline owner is listed as long as it
-// has a Presence.LastSeen. The work is proportional to the limit.
-func (r *Reader) Owners(q OwnerQuery) (names []string) {
-	names = append(r.OwnersOfKind(q, false), r.OwnersOfKind(q, true)...)
-	slices.Sort(names)
-	return names[:min(len(names), max(0, q.Limit))]
+// ListedOwner is an item of a page of owners.
+type ListedOwner struct {
+	Name string
+	Presence
 }
 
-// OwnersOfKind is Owners for only the devices, or only the people; see OwnerTraits.IsDevice.
+// Owners returns the selected owners, by name. An offline owner is listed as long as it
+// has a Presence.LastSeen. The work is proportional to the limit.
+func (r *Reader) Owners(q OwnerQuery) []ListedOwner {
+	owners := mergeOwners(r.selectOwners(q, false), r.selectOwners(q, true), q.Limit)
+
+	listed := make([]ListedOwner, len(owners))
+	for i, o := range owners {
+		listed[i] = ListedOwner{Name: o.name, Presence: r.presenceOf(o)}
+	}
+	return listed
+}
+
+// OwnersOfKind returns the names that Owners would for only the devices, or only the people; see OwnerTraits.IsDevice.
 func (r *Reader) OwnersOfKind(q OwnerQuery, devices bool) (names []string) {
+	for _, o := range r.selectOwners(q, devices) {
+		names = append(names, o.name)
+	}
+	return names
+}
+
+func (r *Reader) selectOwners(q OwnerQuery, devices bool) []*Owner {
+	var online, offline []*Owner
 	if q.Online {
-		names = r.listedNames(q.NS, q.Prefix, q.After, devices, true, q.Limit)
+		online = r.listedOwners(q.NS, q.Prefix, q.After, devices, true, q.Limit)
 	}
 	if q.Offline {
-		names = append(names, r.listedNames(q.NS, q.Prefix, q.After, devices, false, q.Limit)...)
+		offline = r.listedOwners(q.NS, q.Prefix, q.After, devices, false, q.Limit)
 	}
+	return mergeOwners(online, offline, q.Limit)
+}
 
-	slices.Sort(names)
-	return names[:min(len(names), max(0, q.Limit))]
+// mergeOwners returns the first owners of two lists that are sorted by name.
+func mergeOwners(a, b []*Owner, limit int) []*Owner {
+	merged := make([]*Owner, max(0, min(len(a)+len(b), limit)))
+	for i := range merged {
+		if len(a) == 0 || len(b) > 0 && b[0].name < a[0].name {
+			a, b = b, a
+		}
+		merged[i] = a[0]
+		a = a[1:]
+	}
+	return merged
 }
 
 // CountOwners counts the listed devices, or the listed people, of a namespace.

@@ -2,6 +2,7 @@ package rest
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,10 +24,14 @@ func (s *Lists) GetOwners(_ context.Context, r *exchange.Request) (exchange.Resp
 	page, countsMail := wire.OwnersPage{Owners: []wire.ListedOwner{}}, r.Caller.CountsAllMail()
 	q.After, q.Limit = p.from.After, p.limit+1
 	r.View(func(replica *registry.Replica, _ time.Duration) {
-		for _, name := range replica.Presence().Owners(q) {
-			row := wire.ListedOwner{Presence: render.Presence(name, replica.Presence().Of(r.NS, name)), MailHidden: !countsMail}
-			if countsMail {
-				row.Waiting = replica.Mail().Waiting(r.NS, name)
+		owners := replica.Presence().Owners(q)
+		page.Owners = slices.Grow(page.Owners, len(owners))
+
+		showsMail := countsMail && replica.Mail().WaitingIn(r.NS) > 0
+		for _, o := range owners {
+			row := wire.ListedOwner{Presence: render.Presence(o.Name, o.Presence), MailHidden: !countsMail}
+			if showsMail {
+				row.Waiting = replica.Mail().Waiting(r.NS, o.Name)
 			}
 			page.Owners = append(page.Owners, row)
 		}

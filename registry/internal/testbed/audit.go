@@ -13,7 +13,11 @@ import (
 func auditOwnerLists(s *registry.State) error {
 	for _, ns := range []string{"ns", "a", "b"} {
 		for _, online := range []bool{true, false} {
-			listed := s.Presence().Owners(presence.OwnerQuery{NS: ns, Online: online, Offline: !online, Limit: 1 << 20})
+			var listed []string
+			for _, o := range s.Presence().Owners(presence.OwnerQuery{NS: ns, Online: online, Offline: !online, Limit: 1 << 20}) {
+				listed = append(listed, o.Name)
+			}
+
 			for _, name := range append([]string{"ann", "bob"}, listed...) {
 				_, found := slices.BinarySearch(listed, name)
 				if p := s.Presence().Of(ns, name); found != (p.Online == online && p != presence.Presence{}) {
