@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/wire"
@@ -154,12 +155,22 @@ func appendMeta(dst []byte, pairs []lease.Pair) []byte {
 func AppendString(dst []byte, text string) []byte {
 	for i := range len(text) {
 		if b := text[i]; b < ' ' || b >= 0x7f || b == '"' || b == '\\' {
-			return appendAny(dst, text)
+			return appendUnusualString(dst, text)
 		}
 	}
 	dst = append(dst, '"')
 	dst = append(dst, text...)
 	return append(dst, '"')
+}
+
+// appendUnusualString leaves to encoding/json only the characters that codec.AppendJSONText writes differently.
+func appendUnusualString(dst []byte, text string) []byte {
+	for _, r := range text {
+		if r < ' ' || r == '\u2028' || r == '\u2029' || r == utf8.RuneError {
+			return appendAny(dst, text)
+		}
+	}
+	return codec.AppendJSONText(dst, text)
 }
 
 // appendTime appends a wire.Time. It writes the fraction itself, because package time is

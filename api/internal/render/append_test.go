@@ -63,6 +63,9 @@ var odd = []string{
 }
 
 func FuzzAppendString(f *testing.F) {
+	for _, text := range []string{`Zürich "東京" \ <&>`, "ü\x7f", "ü\t", "ü\u2028", "ü\u2029", "ü\xff"} {
+		f.Add(text)
+	}
 	for _, text := range odd {
 		f.Add(text)
 	}

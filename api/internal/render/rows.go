@@ -200,6 +200,10 @@ func (l *Rows) appendField(dst []byte, field any, spec *lease.Spec) []byte {
 		if p := *v; p != nil {
 			return append(appendUint(appendText(dst, `{"id":`, p.ID), `,"epoch":`, p.Epoch), '}')
 		}
+	case **wire.Check:
+		if *v == nil {
+			return append(dst, "null"...)
+		}
 	}
 	switch field { // by address, since Meta comes from spec
 	case &l.shown.Tags:

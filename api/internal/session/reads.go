@@ -2,10 +2,12 @@ package session
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/query"
@@ -65,31 +67,48 @@ func (c *session) listLeases(_ context.Context, q *call, f *params.Members) (any
 }
 
 // readPage returns a page, and about how many bytes it has, or 0 if it is never shortened.
-func (c *session) readPage(query query.Query) (shown wire.AlivePage, bulk int) {
+func (c *session) readPage(q query.Query) (shown wire.AlivePage, bulk int) {
+	rows := render.NewRows()
+	defer rows.Release()
+
+	c.server.Node.View(func(r *registry.Replica, mono time.Duration) {
+		var page query.Page
+		rows.List, page = r.Query().Rows(q, mono, rows.List)
+		shown.Revision, shown.NextCursor = r.Revision(), page.Next
+	})
+
+	mayShorten := q.Owner == "" || q.Service == "" // docs/reference/websocket.md promises the whole list otherwise
+	fitting, bulk := c.countFitting(rows.List, mayShorten)
+	if fitting < len(rows.List) {
+		shown.NextCursor = rows.List[fitting-1].ID()
+		rows.List = slices.Delete(rows.List, fitting, len(rows.List))
+	}
+
+	shown.Alive = rows.Leases(c.server.RTTs)
+	shown.Count = len(shown.Alive)
+	return shown, bulk
+}
+
+// countFitting returns how many of the rows a page can have, and its bulk as readPage does.
+func (c *session) countFitting(rows []query.Row, mayShorten bool) (fitting, bulk int) {
 	c.mu.Lock()
 	bulkSize := c.bulkSizeLocked()
 	c.mu.Unlock()
-	mayShorten := query.Owner == "" || query.Service == "" // docs/reference/websocket.md promises the whole list otherwise
 
-	shown.Alive = []wire.Lease{}
-	c.server.Node.View(func(r *registry.Replica, mono time.Duration) {
-		page := r.Query().List(query)
-		shown.Revision, shown.NextCursor = r.Revision(), page.Next
-		size := 0
-		for i := range page.Leases {
-			if mayShorten && i >= minListPage {
-				bulk = size + i*leaseOverhead
-			}
-			if size > maxListBytes || bulkSize > 0 && bulk > bulkSize {
-				shown.NextCursor = page.Leases[i-1].ID
-				break
-			}
-			size += registry.CommandSize(&registry.Grant{Spec: page.Leases[i].Spec})
-			shown.Alive = append(shown.Alive, c.server.ShowLive(&page.Leases[i], r, mono))
+	var grant registry.Grant
+	size := 0
+	for i := range rows {
+		if mayShorten && i >= minListPage {
+			bulk = size + i*leaseOverhead
 		}
-	})
-	shown.Count = len(shown.Alive)
-	return shown, bulk
+		if size > maxListBytes || bulkSize > 0 && bulk > bulkSize {
+			return i, bulk
+		}
+
+		rows[i].Spec(&grant.Spec)
+		size += registry.CommandSize(&grant)
+	}
+	return len(rows), bulk
 }
 
 // maxListBytes ends a page of leases with large meta early, since its frame waits in memory.
