@@ -13,4 +13,7 @@ import (
 // version is set by the linker in releases (-X main.version=v1.2.3).
 var version string
 
-func main() { os.Exit(cli.Run(version, os.Args[1:], os.Stdout, os.Stderr)) }
+func main() {
+	cli.RelaxGarbageCollector(os.Args[1:])
+	os.Exit(cli.Run(version, os.Args[1:], os.Stdout, os.Stderr))
+}
