@@ -106,9 +106,9 @@ func DecodeResponse[T any](body []byte) (*T, error) {
 	return v, nil
 }
 
-// Pages holds the responses to a paginated request.
+// Pages describes the responses to a paginated request.
 type Pages struct {
-	Bodies [][]byte
+	Only   []byte      // the body of the first page, if no other has followed
 	Header http.Header // of the first page; later pages are at least as new
 }
 
@@ -116,7 +116,7 @@ type Pages struct {
 // cursor. With an error it returns the pages so far.
 func FetchPages[T any](ctx context.Context, r *Client, path string, query url.Values, add func(page *T) (nextCursor string)) (pages Pages, err error) {
 	query = maps.Clone(query)
-	for {
+	for isFirst := true; ; isFirst = false {
 		body, header, err := r.Call(ctx, Request{Path: path, Query: query})
 		if err != nil {
 			return pages, err
@@ -125,9 +125,13 @@ func FetchPages[T any](ctx context.Context, r *Client, path string, query url.Va
 		if err != nil {
 			return pages, err
 		}
-		if pages.Bodies = append(pages.Bodies, body); pages.Header == nil {
-			pages.Header = header
+
+		if isFirst {
+			pages = Pages{Only: body, Header: header}
+		} else {
+			pages.Only = nil
 		}
+
 		cursor := add(page)
 		if cursor == "" {
 			return pages, nil
@@ -138,8 +142,8 @@ func FetchPages[T any](ctx context.Context, r *Client, path string, query url.Va
 
 // Result returns what -o json prints: a single page as the node sent it, or else joined.
 func (p Pages) Result(joined any) any {
-	if len(p.Bodies) == 1 {
-		return p.Bodies[0]
+	if p.Only != nil {
+		return p.Only
 	}
 	return joined
 }

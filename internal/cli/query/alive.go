@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -87,14 +86,13 @@ func (c *aliveCommand) listAlive(cmd *cobra.Command, r *command.Client, args []s
 	if c.watch {
 		return c.watchLeases(cmd, r, clientsdk.WatchQuery{Service: cmp.Or(args...), Prefix: c.prefix, Tags: c.tags, Owners: query["owner"]}, query)
 	}
-	all, bodies, err := c.fetchLeases(cmd.Context(), r, query, cmd.ErrOrStderr())
+
+	isHealthTest := len(args) > 0 && query.Has("state") && !query.Has("owner")
+	all, err := c.printList(cmd, r, query, isHealthTest)
 	if errors.Is(err, wire.CodeCompacted) && c.pastMoment.isSet() {
 		return errors.New("compacted: the cluster no longer has the events of that time; the setting event-age says how long it keeps them")
 	}
 	if err != nil {
-		return err
-	}
-	if err := c.printPages(cmd.OutOrStdout(), all, bodies); err != nil {
 		return err
 	}
 
@@ -110,14 +108,14 @@ func (c *aliveCommand) listAlive(cmd *cobra.Command, r *command.Client, args []s
 		}
 		return nil
 	})
-	foundService := len(args) > 0 && len(all.Alive) > 0
+	foundService := len(args) > 0 && all.Count > 0
 	if !foundService && !c.pastMoment.isSet() { // the hint is about the present
-		c.HintAtScope(cmd, r, len(all.Alive))
+		c.HintAtScope(cmd, r, all.Count)
 	}
-	if isHealthTest := len(args) > 0 && query.Has("state") && !query.Has("owner"); isHealthTest && areAllByTickets(all.Alive) {
+	if isHealthTest && areAllByTickets(all.Alive) {
 		return exit.NotAlivef("%s has no such instance: the listed leases belong to users in the room of that name", args[0])
 	}
-	if len(all.Alive) > 0 {
+	if all.Count > 0 {
 		return nil
 	}
 
@@ -154,91 +152,78 @@ func (c *aliveCommand) query(cmd *cobra.Command, args []string) (url.Values, err
 	if c.limit != 0 {
 		q.Set("limit", strconv.Itoa(c.limit))
 	}
+	if !c.wantsOnePage() {
+		q.Set("limit", strconv.Itoa(wire.MaxLimit))
+	}
 	if cmd.Flags().Changed("flapping") {
 		q.Set("flapping", strconv.FormatBool(c.flapping))
 	}
 	return q, c.pastMoment.addToQuery(cmd, q)
 }
 
-// fetchLeases returns one page of leases if the user asked for one, else all leases, and the
-// body of each page. The revision is that of the first page. If the response is stale, it
-// prints a warning.
-func (c *aliveCommand) fetchLeases(ctx context.Context, r *command.Client, query url.Values, warnings io.Writer) (all *wire.AlivePage, bodies [][]byte, err error) {
-	onePage := c.limit != 0 || c.cursor != ""
-	if !onePage {
-		query.Set("limit", strconv.Itoa(wire.MaxLimit))
+// wantsOnePage reports whether the user has asked for one page, and not for all leases.
+func (c *aliveCommand) wantsOnePage() bool { return c.limit != 0 || c.cursor != "" }
+
+// nextCursor returns the cursor of a page if the command reads on.
+func (c *aliveCommand) nextCursor(cursor string) string {
+	if c.wantsOnePage() {
+		return ""
+	}
+	return cursor
+}
+
+// printList prints the leases, and returns them. With -o json it decodes them only if needsLeases is true.
+func (c *aliveCommand) printList(cmd *cobra.Command, r *command.Client, query url.Values, needsLeases bool) (*wire.AlivePage, error) {
+	if c.WantsJSON() {
+		return c.printJSON(cmd, r, query, needsLeases)
+	}
+
+	all, err := c.fetchLeases(cmd.Context(), r, query, cmd.ErrOrStderr())
+	switch {
+	case err != nil || all.Count == 0:
+		return all, err
+	case c.pastMoment.isSet():
+		return all, printPastLeases(cmd.OutOrStdout(), all, c.WantsWide())
+	}
+	return all, printLeases(cmd.OutOrStdout(), all.Alive, c.WantsWide())
+}
+
+// fetchLeases returns the leases for a table. The revision is that of the first page. If the response is
+// stale, it prints a warning.
+func (c *aliveCommand) fetchLeases(ctx context.Context, r *command.Client, query url.Values, warnings io.Writer) (all *wire.AlivePage, err error) {
+	if !c.wantsOnePage() { // a cursor is valid only for the fields of its first page
+		query.Set("fields", c.tableFields())
 	}
 
 	var lists [][]wire.Lease
 	pages, err := command.FetchPages(ctx, r, wire.PathAlive, query, func(page *wire.AlivePage) string {
 		all = cmp.Or(all, page)
 		lists = append(lists, page.Alive)
-		if onePage {
-			return ""
-		}
-		return page.NextCursor
+		return c.nextCursor(page.NextCursor)
 	})
-	if len(lists) > 1 {
-		all.Alive = slices.Concat(lists...)
-		all.Count = len(all.Alive)
+	command.WarnOfStaleness(warnings, pages.Header)
+	if err != nil {
+		return nil, err
 	}
 
-	command.WarnOfStaleness(warnings, pages.Header)
-	return all, pages.Bodies, err
+	all.Alive = slices.Concat(lists...)
+	all.Count = len(all.Alive)
+	return all, nil
+}
+
+// tableFields returns the fields of a lease that the table, the hints and the exit code need. Meta and
+// profiles can be most of a list.
+func (c *aliveCommand) tableFields() string {
+	const always = "id,service,address,port,state,held_reason,epoch,tags,owner"
+	if c.pastMoment.isSet() {
+		return always + ",granted_at"
+	}
+	return always + ",seq,ttl_ms,expires_in_ms,renewed_at,late,flapping,pinged,check"
 }
 
 // areAllByTickets reports whether there are leases, and tickets have registered them all.
 func areAllByTickets(leases []wire.Lease) bool {
 	return len(leases) > 0 && !slices.ContainsFunc(leases, func(l wire.Lease) bool { return !l.ByTicket() })
-}
-
-// joinPages returns one body for several pages, with each lease exactly as the node sent it.
-func joinPages(all *wire.AlivePage, bodies [][]byte) ([]byte, error) {
-	if len(bodies) == 1 {
-		return bodies[0], nil
-	}
-
-	joined := bytes.NewBuffer(fmt.Appendf(nil, `{"revision":%d,"count":%d,"alive":[`, all.Revision, all.Count))
-	joined.Grow(len(bodies) * len(bodies[0]))
-	separator := ""
-	for _, body := range bodies {
-		page, err := command.DecodeResponse[struct {
-			Alive json.RawMessage `json:"alive"`
-		}](body)
-		if err != nil {
-			return nil, err
-		}
-
-		leases := bytes.Trim(page.Alive, "[]")
-		if len(leases) == 0 {
-			continue
-		}
-		joined.WriteString(separator)
-		json.HTMLEscape(joined, leases)
-		separator = ","
-	}
-
-	joined.WriteString("]}")
-	return joined.Bytes(), nil
-}
-
-func (c *aliveCommand) printPages(w io.Writer, all *wire.AlivePage, bodies [][]byte) error {
-	var body []byte
-	if c.WantsJSON() {
-		var err error
-		if body, err = joinPages(all, bodies); err != nil {
-			return err
-		}
-	}
-	return c.Print(w, body, func(w io.Writer, wide bool) error {
-		switch {
-		case len(all.Alive) == 0:
-			return nil
-		case c.pastMoment.isSet():
-			return printPastLeases(w, all, wide)
-		}
-		return printLeases(w, all.Alive, wide)
-	})
 }
 
 // printLeases prints a table of leases. A wide one has columns for details and health if a lease has some.
@@ -363,7 +348,7 @@ func (c *aliveCommand) keepDrawingLeases(cmd *cobra.Command, r *command.Client, 
 // drawLeases draws the list once, or an error message if no node answers.
 func (c *aliveCommand) drawLeases(ctx context.Context, cmd *cobra.Command, r *command.Client, query url.Values) error {
 	var b bytes.Buffer
-	page, _, err := c.fetchLeases(ctx, r, query, &b)
+	page, err := c.fetchLeases(ctx, r, query, &b)
 	switch {
 	case ctx.Err() != nil:
 		return nil

@@ -140,9 +140,11 @@ func TestAliveAtRequestsThePast(t *testing.T) {
 	if !strings.HasPrefix(out, "as of revision 7\n\nID     SERVICE  ADDRESS        STATE  EPOCH  GRANTED") {
 		t.Errorf("wide stdout:\n%s", out)
 	}
+
+	const fields = "fields=id%2Cservice%2Caddress%2Cport%2Cstate%2Cheld_reason%2Cepoch%2Ctags%2Cowner%2Cgranted_at"
 	clitest.CheckLines(t, f.RequestLines(),
-		"GET /v1/alive at=2026-11-22T10%3A00%3A00Z&limit=1000&service=web",
-		"GET /v1/alive at_revision=7&flapping=false&limit=1000")
+		"GET /v1/alive at=2026-11-22T10%3A00%3A00Z&"+fields+"&limit=1000&service=web",
+		"GET /v1/alive at_revision=7&"+fields+"&flapping=false&limit=1000")
 }
 
 func TestDescribeEvent(t *testing.T) {

@@ -1,6 +1,6 @@
 // Package quickjson decodes JSON with the same results as encoding/json, in about a third of the
 // time. It reads the text once, where encoding/json validates it first, and it expects the members
-// of an object in the order of the struct's fields.
+// of an object in the same order as in the one before.
 //
 // It handles only the usual cases itself. Everything else, and every error, is left to encoding/json.
 package quickjson

@@ -38,7 +38,8 @@ type sample struct {
 		embedded
 		Name string `json:"owner"`
 	} `json:"shadowed"`
-	Ignored  string `json:"-"`
+	Empty    struct{} `json:"empty"`
+	Ignored  string   `json:"-"`
 	Untagged string
 }
 
@@ -50,7 +51,7 @@ var usual = []string{
 	`{"body":{"a": [1,-2.5,"x",true]},"binary":"AQI=","address":"10.0.0.1","at":"2026-01-02T03:04:05Z"}`,
 	`{"items":[{"id":"a","parent":{"id":"b"}},null,{"late":false}],"id":"out of order","new":{"x":[0]}}`,
 	`{"id":null,"count":null,"late":null,"tags":null,"meta":null,"body":null,"address":null,"parent":null}`,
-	`{"quoted":{"n":"7"},"shadowed":{"owner":"x"},"Ignored":"x","-":"x","Untagged":"x"}`,
+	`{"quoted":{"n":"7"},"shadowed":{"owner":"x"},"empty":{"a":1},"Ignored":"x","-":"x","Untagged":"x"}`,
 	"{\"id\":\"\xff\"}",
 }
 

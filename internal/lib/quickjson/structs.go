@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 )
 
 // maxFields is the number of bits in the set of the fields that an object has named.
@@ -16,14 +17,17 @@ type field struct {
 	key     string // the name with its quotes and colon
 	index   []int
 	decoder func() decoder
+
+	// successor is the position of the field that last followed this one. It is only a guess.
+	successor atomic.Int32
 }
 
 // structDecoder holds the fields of a struct, in their order.
-type structDecoder []field
+type structDecoder []*field
 
 func newStructDecoder(t reflect.Type) decoder {
 	var d structDecoder
-	if !d.addFields(t, nil) || len(d) > maxFields {
+	if !d.addFields(t, nil) || len(d) == 0 || len(d) > maxFields {
 		return decodeSlowly
 	}
 	return d.decode
@@ -48,7 +52,7 @@ func (d *structDecoder) addFields(t reflect.Type, at []int) bool {
 		case !isPlainName(name), d.hasSimilar(name), strings.Contains(options, "string"):
 			return false
 		default:
-			*d = append(*d, field{name: name, key: `"` + name + `":`, index: index, decoder: lazyDecoderOf(f.Type)})
+			*d = append(*d, &field{name: name, key: `"` + name + `":`, index: index, decoder: lazyDecoderOf(f.Type)})
 		}
 	}
 	return true
@@ -60,7 +64,7 @@ func isPlainName(name string) bool {
 
 // hasSimilar reports whether encoding/json, which ignores case, would find a field for a name.
 func (d *structDecoder) hasSimilar(name string) bool {
-	return slices.ContainsFunc(*d, func(f field) bool { return strings.EqualFold(f.name, name) })
+	return slices.ContainsFunc(*d, func(f *field) bool { return strings.EqualFold(f.name, name) })
 }
 
 func (d *structDecoder) decode(s *scanner, v reflect.Value) bool {
@@ -69,9 +73,9 @@ func (d *structDecoder) decode(s *scanner, v reflect.Value) bool {
 	}
 
 	var seen uint64
-	next := 0
+	var previous *field
 	return s.readList('{', '}', func() bool {
-		i, found := d.takeKey(s, next)
+		i, found := d.takeKey(s, previous)
 		if !found {
 			return d.skipMember(s)
 		}
@@ -80,24 +84,30 @@ func (d *structDecoder) decode(s *scanner, v reflect.Value) bool {
 		}
 
 		seen |= 1 << i
-		next = i + 1
-		f := &(*d)[i]
+		f := (*d)[i]
+		previous = f
 		return f.decoder()(s, v.FieldByIndex(f.index))
 	})
 }
 
-// takeKey reads the key of a field, and returns the field's position. It tries the expected one first.
-func (d *structDecoder) takeKey(s *scanner, expected int) (i int, found bool) {
-	for i := expected; i < len(*d); i++ {
-		if s.takeWord((*d)[i].key) {
-			return i, true
-		}
+// takeKey reads the key of a field, and returns the field's position. previous is nil for the first key.
+func (d *structDecoder) takeKey(s *scanner, previous *field) (i int, found bool) {
+	guess := 0
+	if previous != nil {
+		guess = int(previous.successor.Load())
+	}
+	if s.takeWord((*d)[guess].key) {
+		return guess, true
 	}
 
-	for i := range expected {
-		if s.takeWord((*d)[i].key) {
-			return i, true
+	for i, f := range *d {
+		if !s.takeWord(f.key) {
+			continue
 		}
+		if previous != nil {
+			previous.successor.Store(int32(i))
+		}
+		return i, true
 	}
 	return 0, false
 }

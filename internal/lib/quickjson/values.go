@@ -71,18 +71,27 @@ func decodeStringMap(s *scanner, v reflect.Value) bool {
 		return s.takeWord("null")
 	}
 
-	pairs := map[string]string{}
-	v.Set(reflect.ValueOf(pairs))
-	return s.readList('{', '}', func() bool {
+	// The pairs are collected first, because a map that grows is built twice.
+	type pair struct{ key, value []byte }
+	pairs := make([]pair, 0, 32)
+	ok := s.readList('{', '}', func() bool {
 		key, ok := s.readKey()
 		if !ok {
 			return false
 		}
 
 		value, ok := s.readString()
-		pairs[string(key)] = string(value)
+		pairs = append(pairs, pair{key, value})
 		return ok
 	})
+
+	m := make(map[string]string, len(pairs))
+	for _, p := range pairs {
+		m[string(p.key)] = string(p.value)
+	}
+
+	v.Set(reflect.ValueOf(m))
+	return ok
 }
 
 func newPointerDecoder(t reflect.Type) decoder {

@@ -282,7 +282,7 @@ func (n *Node) roundTrip(ctx context.Context, over *http.Client, k *Call, p *pro
 	defer res.Body.Close()
 
 	r.status, r.Header = res.StatusCode, res.Header
-	if r.Body, err = p.readAll(io.LimitReader(res.Body, n.client.MaxAnswer+1)); err != nil {
+	if r.Body, err = p.readAll(io.LimitReader(res.Body, n.client.MaxAnswer+1), res.ContentLength); err != nil {
 		return r, n.noAnswer(ctx, err)
 	}
 	if int64(len(r.Body)) > n.client.MaxAnswer {
@@ -398,23 +398,37 @@ func (p *progress) limitPage(header http.Header) {
 	}
 }
 
-// readAll reads the body of a response whose header has just arrived.
-func (p *progress) readAll(body io.Reader) ([]byte, error) {
+// readAll reads the body of a response whose header has just arrived. length is -1 if it is unknown.
+func (p *progress) readAll(body io.Reader, length int64) ([]byte, error) {
 	if p == nil {
-		return io.ReadAll(body)
+		return readSized(body, length)
 	}
 
 	responded := time.Now()
 	p.restartAlarm()
-	data, err := io.ReadAll(&transfer.Reader{From: body, OnProgress: func([]byte) {
+	data, err := readSized(&transfer.Reader{From: body, OnProgress: func([]byte) {
 		p.restartAlarm()
 		p.node.noteArriving(responded)
-	}})
+	}}, length)
 
 	if p.bulk != nil {
 		p.bulk.Bytes, p.bulk.Responded = len(data), responded
 	}
 	return data, err
+}
+
+// maxPresized is the most memory, in bytes, that a response gets for the length that it announces.
+const maxPresized = 4 << 20
+
+// readSized is io.ReadAll, but does not copy a body whose length is known.
+func readSized(body io.Reader, length int64) ([]byte, error) {
+	if length < bytes.MinRead {
+		return io.ReadAll(body)
+	}
+
+	data := bytes.NewBuffer(make([]byte, 0, min(length, maxPresized)+bytes.MinRead))
+	_, err := data.ReadFrom(body)
+	return data.Bytes(), err
 }
 
 func (p *progress) restartAlarm() {
