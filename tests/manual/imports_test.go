@@ -147,6 +147,7 @@ internal/cli/server: internal/cli/* api clientsdk internal/demo internal/node in
 internal/cli/agent: internal/cli/* api/consul api/wire internal/agent internal/agent/failover internal/agent/link internal/catalog internal/service internal/settings
 internal/cli: internal/cli/* clientsdk internal/settings internal/sdk/*
 internal/tools/manual: internal/cli
+internal/tools/breadth: internal/localcluster api/wire clientsdk clientsdk/admin
 cmd/rollcall: internal/cli
 `
 
