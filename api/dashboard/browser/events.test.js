@@ -58,12 +58,12 @@ test('a typed time shows what died then and why, and a burst takes one row', asy
   await tab.expectText('h1', /^122 events at/);
   await enter('Service', 'pay');
   await tab.expectText('[aria-label="In that minute"]', /^\S+ pay-3 pay left by itself \S+ \S+ pay-2 pay failed/);
-  await tab.visit(`#/events?at=${localMinute(night + 5 * MINUTE_MS)}`, /^No death at/);
+  await tab.visit(`#/events?at=${localMinute(night + 5 * MINUTE_MS)}`, /^No failure at/);
   await tab.expectText('.lead', `The nearest was at ${localMinute(night + MINUTE_MS)}:00`);
 
   const inUTC = new Date(night).toISOString().slice(11, 16);
   await enter('Time', inUTC);
-  await tab.expectText('h1', `No death at ${inUTC}`);
+  await tab.expectText('h1', `No failure at ${inUTC}`);
   await page.getByRole('link', { name: `${inUTC} UTC` }).click();
   await tab.expectText('h1', `121 deaths at ${localMinute(night)}`);
   await enter('Time', `${new Date(night + 5 * MINUTE_MS).toISOString().slice(11, 16)} UTC`);
@@ -75,6 +75,29 @@ test('a typed time shows what died then and why, and a burst takes one row', asy
     await tab.visit(`#/events?${query}`, /^Events$/);
     await tab.expectText('.view-warning', /^The node says: .* Show the newest events$/);
   }
+});
+
+test('a typed time finds a failed check too', async (t) => {
+  const minute = Math.floor(Date.now() / MINUTE_MS) * MINUTE_MS - HOUR_MS;
+  /** @type {(afterMs: number, action: Step['action'], id: string, text?: string) => Step} */
+  const step = (afterMs, action, id, text) => ({ at: minute + afterMs, action, ns: 'default', id, text, ttl: 24 * HOUR_MS, spec: { service: id.split('-')[0] } });
+  const node = await startBackdatedNode([
+    ...['shop-1', 'blog-1', 'pay-1'].map((id) => step(-HOUR_MS, 'register', id)),
+    step(1000, 'critical', 'shop-1', '502 Bad Gateway'),
+    step(5 * MINUTE_MS, 'critical', 'blog-1', 'timeout'),
+    step(5 * MINUTE_MS + 1000, 'evict', 'pay-1'),
+  ]);
+  const tab = await openTab(t, node);
+
+  await tab.visit('#/events', /^Events$/);
+  await tab.page.getByRole('textbox', { name: 'Time', exact: true }).fill(localMinute(minute));
+  await tab.page.keyboard.press('Enter');
+  await tab.expectText('h1', `1 failed check at ${localMinute(minute)}`);
+  await tab.expectText('[aria-label="In that minute"]', /shop-1 shop became unhealthy: “502 Bad Gateway”$/);
+
+  await tab.visit(`#/events?at=${localMinute(minute + 5 * MINUTE_MS)}`, /^2 failures at/);
+  await tab.page.getByRole('link', { name: 'Deaths' }).click();
+  await tab.expectText('h1', /^1 death at/);
 });
 
 test('a time is the most recent one, also when the clocks change', async (t) => {

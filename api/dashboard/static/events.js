@@ -11,7 +11,7 @@ import { href, withParams } from './router.js';
 import { currentTrouble } from './store.js';
 import { pollView } from './sync.js';
 import { html, nothing, redraw, redrawAndFocus } from './ui.js';
-import { MINUTE_MS, formatCount, formatDate, formatMinute, formatMoment, formatNumber, zoneName, zoneOffsetMs } from './words.js';
+import { MINUTE_MS, capitalize, formatCount, formatDate, formatMinute, formatMoment, formatNumber, zoneName, zoneOffsetMs } from './words.js';
 
 /** @import { Events } from './browse.js' */
 /** @import { Route } from './router.js' */
@@ -27,6 +27,14 @@ const iso = (time) => new Date(time).toISOString();
 const minuteInUTC = (time) => `${iso(time).slice(0, 16).replace('T', ' ')} UTC`;
 
 const UTC = /UTC/i;
+
+/** A watched URL fails without a death, so a minute shows both unless the address says otherwise. */
+const FAILURES = 'died,critical';
+/** @type {Record<string, string>} What the events of a filter are called. */
+const NOUNS = { [FAILURES]: 'failure', died: 'death', critical: 'failed check' };
+
+/** @param {string} type */
+const nounOf = (type) => (Object.hasOwn(NOUNS, type) ? NOUNS[type] : 'event');
 
 /**
  * @param {Route} route
@@ -57,7 +65,7 @@ class EventsView {
     this.at = parseMinute(params.get('at') ?? '', now());
     if (!this.at) this.badTime = params.get('at') ?? '';
     this.namesZone = UTC.test(params.get('at') ?? '');
-    this.type = params.get('type') || (this.at ? 'died' : 'all');
+    this.type = params.get('type') || (this.at ? FAILURES : 'all');
     this.service = params.get('service') ?? '';
     // An empty service has a meaning, and request would leave it out of the query.
     this.path = this.service === NO_SERVICE ? 'v1/events?service=' : 'v1/events';
@@ -132,16 +140,19 @@ class EventsView {
   }
 
   get #noun() {
-    return this.type === 'died' ? 'death' : 'event';
+    return nounOf(this.type);
   }
 
   #headline() {
     const where = this.service === NO_SERVICE ? ' without a service' : this.service && ` in ${this.service}`;
     const minute = this.lists.value?.minute;
-    if (!minute) return `${this.type === 'died' ? 'Deaths' : 'Events'}${where}`;
+    if (!minute) return `${capitalize(this.#noun)}s${where}`;
+
     const count = minute.events.length;
+    const kinds = [...new Set(minute.events.map(burstKind))];
+    const noun = this.type === FAILURES && kinds.length === 1 ? nounOf(kinds[0]) : this.#noun;
     const none = `No ${currentTrouble() ? 'known ' : this.#isKept(this.at) ? '' : 'kept '}${this.#noun}`;
-    return `${count ? `${minute.nextCursor ? 'Over ' : ''}${formatCount(count, this.#noun)}` : none}${where} at ${formatMinute(this.at)}`;
+    return `${count ? `${minute.nextCursor ? 'Over ' : ''}${formatCount(count, noun)}` : none}${where} at ${formatMinute(this.at)}`;
   }
 
   /** @param {number} time */
@@ -154,7 +165,7 @@ class EventsView {
     const newest = html`<a href=${withParams({ at: '', since: '', until: '', cursor: '' })}>Show the newest</a>`;
     if (this.at) return html`${formatDay(this.at, now())}, ${zoneName(this.at)}. ${this.#nearest()} ${this.#sameInUTC()} ${newest}`;
     const [since, until] = [this.range.since, this.range.until].map((time) => Date.parse(time ?? ''));
-    if (!since && !until) return this.cursor ? html`An older page. ${newest}` : 'The newest first. Enter a time, such as 03:10, to see what died then.';
+    if (!since && !until) return this.cursor ? html`An older page. ${newest}` : 'The newest first. Enter a time, such as 03:10, to see what failed then.';
     if (!this.lists.value) return newest; // The node has not accepted the times yet.
     return html`${since ? `From ${formatMoment(since, now())} to` : 'Until'} ${until ? `${formatMoment(until, now())} ${zoneName(until)}` : 'now'}. ${newest}`;
   }
@@ -182,7 +193,7 @@ class EventsView {
   }
 
   #filters() {
-    const types = { all: 'All events', died: 'Deaths', critical: 'Failed checks' };
+    const types = { all: 'All events', [FAILURES]: 'Failures', died: 'Deaths', critical: 'Failed checks' };
     const time = this.at ? this.#datePrefix + formatMinute(this.at) : this.badTime;
     return html`<div class="section-bar">
       <div class="spans" role="group" aria-label="Kind of event">
