@@ -60,6 +60,8 @@ func TestAvailabilityListsOutages(t *testing.T) {
 		g.node.grantInstance("default", "pay", "pay-1")
 		g.node.grantInstance("default", "", "lone")
 		g.node.do(&registry.Evict{NS: "default", ID: "pay-1"})
+		g.node.pass(time.Minute) // a shortage within its grace period is no outage
+		g.node.evaluate()
 		since := url.QueryEscape(time.Now().Add(-24 * time.Hour).Format(time.RFC3339))
 		got := into[wire.Availability](g.do("GET", "/v1/availability?service=pay&since="+since, "").is(200))
 		if got.Health.Status != wire.StatusDown || got.OutageCount != 1 || got.Outages[0].Deaths != 1 || got.Outages[0].To != 0 {

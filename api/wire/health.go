@@ -9,12 +9,15 @@ const (
 
 // The statuses of a service, the worst first. Later releases may add more.
 const (
-	StatusDown      = "down"      // an incident is open or a lease is held, and no instance is alive
-	StatusDegraded  = "degraded"  // likewise, but some instances are alive
+	StatusDown      = "down"      // no instance is alive, after a failure or while an incident is open or a lease is held
+	StatusDegraded  = "degraded"  // an incident is open or a lease is held, but some instances are alive
 	StatusStopped   = "stopped"   // no instance is alive: the last ones left or are draining
 	StatusRecovered = "recovered" // an incident or a hold ended within the window
 	StatusOK        = "ok"
 )
+
+// RecoveredFromHold is the ServiceHealth.RecoveredFrom of a service whose leases were held.
+const RecoveredFromHold = "held"
 
 // SeriesLength is the number of equal intervals in ServiceHealth.Series.
 const SeriesLength = 60
@@ -50,14 +53,17 @@ type ServiceHealth struct {
 	Service     string `json:"service"`
 	Status      string `json:"status"`
 	StatusSince Time   `json:"status_since,omitempty"` // left out if it is not known
-	Counts      Counts `json:"counts"`
-	Deaths      int    `json:"deaths"` // within the window
+	// RecoveredFrom is set with StatusRecovered. It is the cause of an incident, or RecoveredFromHold.
+	RecoveredFrom string `json:"recovered_from,omitempty"`
+	Counts        Counts `json:"counts"`
+	Deaths        int    `json:"deaths"` // within the window
 	// LastDeath is the newest kept end record of an instance that died, without tags and meta.
 	LastDeath *Certificate `json:"last_death,omitempty"`
-	// ObservedMS is the part of the window in which the service existed and of which the events are
-	// kept, and DownMS the part of that in which no instance was alive.
+	// ObservedMS is the part of the window that counts, and DownMS the part of that in an outage. The time before the
+	// service existed does not count, nor does unknown time, nor ExcusedMS, in which it was retired or had a minimum of 0.
 	ObservedMS int64 `json:"observed_ms"`
 	DownMS     int64 `json:"down_ms"`
+	ExcusedMS  int64 `json:"excused_ms,omitempty"`
 	// Series has the fewest alive instances in each interval of the window, and -1 for an interval
 	// that was not observed. It is left out if every value equals Counts.Alive.
 	Series []int `json:"series,omitempty"`
@@ -93,7 +99,7 @@ type Availability struct {
 	OutageCount int           `json:"outage_count"` // with those that are not listed
 }
 
-// Outage is a time in which a service was down or degraded, or had no alive instance.
+// Outage is a time in which a service was unavailable.
 type Outage struct {
 	From   Time  `json:"from"`
 	To     Time  `json:"to,omitempty"` // left out while it lasts

@@ -121,7 +121,7 @@ type ThingMailbox struct {
 	Dead    int    `json:"dead"`
 }
 
-// Outages has the outages of a thing from Since to Until, according to its incidents.
+// Outages has the outages of a thing from Since to Until.
 type Outages struct {
 	Since   Time         `json:"since"`
 	Until   Time         `json:"until"`
@@ -129,6 +129,7 @@ type Outages struct {
 	TotalMS int64        `json:"total_ms"`
 	Outages []OutageSpan `json:"outages"` // oldest first
 	Unknown []OutageSpan `json:"unknown"` // the times whose records are gone, oldest first
+	Excused []OutageSpan `json:"excused"` // the times in which it was retired or had a minimum of 0, oldest first
 }
 
 // OutageSpan is a period of Outages.

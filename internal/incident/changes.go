@@ -1,7 +1,6 @@
 package incident
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 )
@@ -113,10 +112,7 @@ func (c *changes) take() (changed []*Incident, dropped []uint64) {
 
 // takeLogs is take for the logs of phases.
 func (c *changes) takeLogs() []*PhaseLog {
-	logs := slices.SortedFunc(maps.Values(c.logs), func(a, b *PhaseLog) int {
-		return cmp.Or(cmp.Compare(a.NS, b.NS), cmp.Compare(a.Name(), b.Name()))
-	})
-
+	logs := slices.SortedFunc(maps.Values(c.logs), (*PhaseLog).Compare)
 	clear(c.logs)
 	return logs
 }

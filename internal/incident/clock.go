@@ -52,6 +52,23 @@ func (c *wallClock) past(at int64) wire.Time {
 	return c.present(at)
 }
 
+// setClock sets the offset of the wall clock. An open outage that a step back would put into the future steps back too,
+// or else it would take no time.
+func (e *Engine) setClock(offset int64) {
+	step := e.clock.offset - offset
+	e.clock.set(offset, e.now)
+	if !e.started || step < minPauseMS {
+		return
+	}
+
+	for _, s := range e.sortedSubjects(hasRecord) {
+		if o := &s.record.outage; o.isOpen() && o.latest.Since > e.wallNow()+minPauseMS {
+			o.latest.Since -= wire.Time(step)
+			s.touch()
+		}
+	}
+}
+
 // wallNow returns the Unix time.
 func (e *Engine) wallNow() wire.Time { return e.clock.present(e.now) }
 

@@ -73,7 +73,8 @@ func (s *subject) mayLoseLastInstance(c *Change) bool {
 // noteDeparture notes the clean end of an instance of a service. That of batch work is none, unless it was stopped.
 func (s *subject) noteDeparture(t *transition) {
 	c := &t.change
-	if !s.engine.started || !s.policy().hasServers || c.End != Left || t.before.State == Absent || !t.chargesEnd {
+	leaves := c.End == Left && t.before.State != Absent && t.chargesEnd
+	if !leaves || !s.engine.started || !s.policy().hasServers {
 		return
 	}
 
@@ -85,7 +86,8 @@ func (s *subject) noteDeparture(t *transition) {
 	}
 }
 
-// continueShortage begins the phase of a subject that is still short when somebody dismisses its incident.
+// continueShortage begins the phase of a subject that is still short when somebody dismisses its incident. That is a
+// retirement, unless an expectation, a failing check or a job's schedule remains.
 func (s *subject) continueShortage() {
 	r := s.record
 	if current := s.phase(); current.isShortage() || current.Kind == PhaseMinZero || r.finding.Warning {
@@ -95,10 +97,15 @@ func (s *subject) continueShortage() {
 	p := Phase{Incident: r.id, Declared: s.isExpected(), NeedsServer: s.hasLostServer()}
 	switch r.outage.state(s) {
 	case outageDown:
-		p.Kind, p.From = PhaseOutage, s.wallNow()
+		p.Kind, p.From = PhaseOutage, r.outage.latest.Since
 	case outagePending:
 		p.Kind, p.From = PhaseShort, s.wall(r.outage.graceStart())
 	default:
+		return
+	}
+
+	if !s.isExpected() && !s.checks.any() && r.subject.Kind != wire.SubjectJob { // nothing is left to wait for
+		s.retire(r.identity)
 		return
 	}
 
@@ -113,6 +120,7 @@ func (s *subject) continueShortage() {
 // shareShortage gives a service the shortage of its declared instance.
 func (s *subject) shareShortage(p Phase, instance string) {
 	if s.phase().Kind == "" {
+		p.From = s.wallNow() // the instance's incident has the time until now
 		p.Instance = instance
 		p.Declared = false
 		s.beginPhase(s.newIdentity(), p)

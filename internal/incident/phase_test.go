@@ -34,10 +34,10 @@ func TestPhases(t *testing.T) {
 	for name, script := range map[string]string{
 		"an outage that ends by itself has none": `server web-1; 1m; fail web-1; 1m; server web-1; 1m; phases:`,
 		"a dismissed check stays an outage, and stays quiet": failedCheck + `
-			3m; phases: service web outage 120-; paged:; open:
-			pass web-1; 1m; phases: service web outage 120-300; paged:; open:`,
-		"a worker does not end it":      failedCheck + `up web-2; 1m; phases: service web outage 120-`,
-		"its removal retires the check": failedCheck + `1m; retire web-1; 1m; phases: service web outage 120-180, service web retired 180-`,
+			3m; phases: service web outage 60-; paged:; open:
+			pass web-1; 1m; phases: service web outage 60-300; paged:; open:`,
+		"a worker does not end it":      failedCheck + `up web-2; 1m; phases: service web outage 60-`,
+		"its removal retires the check": failedCheck + `1m; retire web-1; 1m; phases: service web outage 60-180, service web retired 180-`,
 		"a dismissal within the grace period": `
 			server web-1; 1m; critical web-1; 10s; dismiss; 19s; phases: service web short 60-; 2s; phases: service web outage 60-`,
 		"and a return within it": `server web-1; 1m; critical web-1; 10s; dismiss; 10s; pass web-1; 1m; phases:`,
@@ -53,20 +53,20 @@ func TestPhases(t *testing.T) {
 			server web-1; 1m; leave web-1; 1m; dismiss; 1m; expect service web min=1; 1m; phases: service web retired 120-180`,
 		"a declared service is retired with its expectation": `
 			server web-1; expect service web min=1; 1m; fail web-1; 1m; dismiss; 1m; withdraw service web; 1m
-			phases: service web outage 120-180, service web retired 180-`,
+			phases: service web outage 60-180, service web retired 180-`,
 		"also without a dismissal": `
 			server web-1; expect service web min=1; 1m; leave web-1; 1m; paged: service web; withdraw service web; 1m
 			phases: service web retired 120-`,
 		"a lower minimum ends the outage": `
 			server web-1 web-2; expect service web min=2; 1m; fail web-1; 1m; dismiss; 1m; expect service web min=1; 1m
-			phases: service web outage 120-180`,
+			phases: service web outage 60-180`,
 		"a declared instance shares its outage with its service": `
 			server web-1; expect instance web-1; 1m; fail web-1; 1m; dismiss; 1m; server web-2; 1m
-			phases: instance web-1 outage 120-, service web outage 120-180`,
+			phases: instance web-1 outage 60-, service web outage 120-180`,
 		"and its retirement": `
 			server web-1; expect instance web-1; 1m; fail web-1; 1m; dismiss; 1m; withdraw instance web-1; 1m
-			phases: instance web-1 outage 120-180, service web outage 120-180, service web retired 180-`,
-		"a job is down until it succeeds": `ping-fail backup; 1m; dismiss; 2m; ping backup; 1m; phases: job backup outage 60-180`,
+			phases: instance web-1 outage 60-180, service web outage 120-180, service web retired 180-`,
+		"a job is down until it succeeds": `ping-fail backup; 1m; dismiss; 2m; ping backup; 1m; phases: job backup outage 0-180`,
 
 		"a minimum of 0": `
 			server web-1; 1m; expect service web min=0; 1m; leave web-1; 1m; phases: service web min_0 60-

@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -35,6 +36,12 @@ type PhaseLog struct {
 func (l *PhaseLog) Name() string {
 	k := l.key()
 	return k.kind + "/" + k.name
+}
+
+// Compare orders logs by namespace and name, as their stored records are.
+func (l *PhaseLog) Compare(other *PhaseLog) int {
+	a, b := l.key(), other.key()
+	return cmp.Or(cmp.Compare(a.ns, b.ns), cmp.Compare(a.kind, b.kind), cmp.Compare(a.name, b.name))
 }
 
 func (l *PhaseLog) key() key {
@@ -179,7 +186,9 @@ func (s *subject) beginPhase(id identity, p Phase) {
 		return
 	}
 
-	log.NS, log.Subject, log.Source = id.ns, id.subject, id.finding.Source
+	log.NS = id.ns
+	log.Subject = id.subject
+	log.Source = id.finding.Source
 	e.writeLog(log.with(p))
 }
 

@@ -42,6 +42,7 @@ func (r *replay) followIncidents(next *ledger.Snapshot) {
 		p.roster.fileIncidents(p.name, c.gone, c.added)
 	}
 	r.followOverflows(goneOpen, newOpen)
+	r.fileOverflows(slices.Concat(goneOpen, goneEnded), slices.Concat(newOpen, newEnded))
 }
 
 // difference returns the incidents that only the first list has, and those that only the second has. An incident that
@@ -139,6 +140,21 @@ func (r *replay) followOverflows(gone, added []*incident.Incident) {
 		if n := r.change(ns); n.fullSince != since {
 			n.fullSince = since
 			n.markDead()
+		}
+	}
+}
+
+// fileOverflows replaces the map of overflow incidents, which snapshots share, if one of them has changed.
+func (r *replay) fileOverflows(gone, added []*incident.Incident) {
+	isOverflow := (*incident.Incident).IsOverflow
+	if !slices.ContainsFunc(gone, isOverflow) && !slices.ContainsFunc(added, isOverflow) {
+		return
+	}
+
+	r.overflows = map[string][]*incident.Incident{}
+	for _, in := range slices.Concat(r.incidents.Open, r.incidents.Ended) {
+		if in.IsOverflow() {
+			r.overflows[in.NS] = append(r.overflows[in.NS], in)
 		}
 	}
 }

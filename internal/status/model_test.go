@@ -88,7 +88,7 @@ func TestAgainstANaiveReplay(t *testing.T) {
 				t.Errorf("seed %d, %s is %s, and has an open incident: %v", seed, row.Service, row.Status, open)
 			}
 			row.Counts.Missing = 0
-			got := wire.ServiceHealth{Counts: row.Counts, Deaths: row.Deaths, ObservedMS: row.ObservedMS, DownMS: row.DownMS, Series: row.Series}
+			got := wire.ServiceHealth{Counts: row.Counts, Deaths: row.Deaths, Series: row.Series}
 			if fmt.Sprint(got) != fmt.Sprint(want) {
 				t.Errorf("seed %d, %s:\n got %+v\nwant %+v", seed, row.Service, got, want)
 			}
@@ -110,9 +110,6 @@ func (m *model) health(now int64, span int, w wire.Window) wire.ServiceHealth {
 		at := dawn + int64(second)*1000
 		if alive < 0 || at < int64(max(w.Since, w.KeptSince)) || at >= now {
 			continue
-		}
-		if h.ObservedMS += 1000; alive == 0 {
-			h.DownMS += 1000
 		}
 		if fewest := &h.Series[int(at-int64(w.Since))/1000/span]; *fewest < 0 || alive < *fewest {
 			*fewest = alive

@@ -94,7 +94,7 @@ func (n *namespace) noteRecords() {
 		if found && n.isCounted(&t) {
 			n.counts.add(&t, -1)
 		}
-		n.note(k, withRecord(t, in))
+		n.note(k, withRecord(t, n.sinceShortageBegan(in)))
 	}
 	n.work.Add(int64(len(records)))
 
@@ -124,7 +124,7 @@ func (n *namespace) noteOtherTrouble() {
 	}
 	if n.tally.hasTrouble(thing.Service) {
 		for _, s := range n.services {
-			if s.inTrouble() {
+			if s.inTrouble() && !s.dismissed {
 				noteIfNew(s.thing(n.name))
 			}
 		}

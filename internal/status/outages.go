@@ -1,9 +1,9 @@
 package status
 
 import (
+	"cmp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
@@ -11,89 +11,212 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 )
 
-const (
-	// historyLength is how far back a description lists outages.
-	historyLength = 90 * 24 * time.Hour
-	// maxSpans limits the outages of a description, and its unknown times. The time before the listed ones is unknown.
-	maxSpans = 1000
-)
+// maxSpans limits each list of a description's history. The time before the listed spans is unknown.
+const maxSpans = 1000
 
 // subjectKinds has the kinds that have outages, each with the kind of its incidents' subjects. Earlier releases did not
 // note which instances were devices, so the two kinds share their past.
 var subjectKinds = map[string]string{
-	thing.Machine: wire.SubjectMachine, thing.Service: wire.SubjectService, thing.Job: wire.SubjectJob, thing.Lock: wire.SubjectLock,
-	thing.Instance: wire.SubjectInstance, thing.Device: wire.SubjectInstance,
+	thing.Machine:  wire.SubjectMachine,
+	thing.Service:  wire.SubjectService,
+	thing.Job:      wire.SubjectJob,
+	thing.Lock:     wire.SubjectLock,
+	thing.Instance: wire.SubjectInstance,
+	thing.Device:   wire.SubjectInstance,
 }
 
-// historyOf returns the outages of a thing, or nil if its kind has none.
+// account says how each moment of a range counts for a thing. Its lists are merged, and do not overlap each other.
+// The rest of the range is available time.
+type account struct {
+	outages []spans.Span // whole: one may begin before the range, and end with incident.Ongoing
+	excused []spans.Span // it was retired, or declared with a minimum of 0
+	unknown []spans.Span // outages may be missing
+
+	// firstSeen is the earliest time at which the records show the thing, or incident.Ongoing.
+	firstSeen int64
+}
+
+// downIn returns the unavailable part of a period within the range.
+func (a *account) downIn(from, to int64) int64 { return spans.Length(a.outages, from, to) }
+
+// observedIn returns the part of such a period that counts, as available or not.
+func (a *account) observedIn(from, to int64) int64 {
+	return max(0, to-from) - spans.Length(a.excused, from, to) - spans.Length(a.unknown, from, to)
+}
+
+// accountOf is the one source of outages and of availability, for any thing and any range. The lists must have all
+// incidents about the thing and its instances. Others only cost time, so a caller with many things groups them first.
+func (s *Snapshot) accountOf(ns string, k key, since, until int64, lists ...[]*incident.Incident) account {
+	r := accountReader{
+		account: account{unknown: s.incidents.Unknown(ns, s.now), firstSeen: incident.Ongoing},
+		key:     k,
+		subject: wire.Subject{Kind: subjectKinds[k.kind], Name: k.name},
+		since:   since,
+	}
+
+	for _, list := range lists {
+		for _, in := range list {
+			if in.NS == ns {
+				r.readIncident(in)
+			}
+		}
+	}
+	for _, in := range s.overflows[ns] { // each stands for failures that have opened no incident
+		r.unknown = append(r.unknown, spans.Span{From: int64(in.Since), To: endOf(in.EndedAt)})
+	}
+
+	r.readPhases(s.incidents.PhasesOf(ns, r.subject, ""))
+	if k.kind == thing.Job {
+		r.readPhases(s.incidents.PhasesOf(ns, r.subject, wire.SourceJob))
+	}
+	return r.settle(until)
+}
+
+// accountReader collects the spans of an account. They are in no order, and may overlap.
+type accountReader struct {
+	account
+	minZero []spans.Span
+
+	key     key
+	subject wire.Subject
+	since   int64
+}
+
+func (r *accountReader) readIncident(in *incident.Incident) {
+	isOwn := in.Subject.Kind == r.subject.Kind && isNamed(in, r.key)
+	isOfInstance := r.key.kind == thing.Service && in.Service == r.key.name && in.StandsInForService()
+	if !isOwn && !isOfInstance {
+		return
+	}
+
+	r.firstSeen = min(r.firstSeen, int64(in.Since))
+	if in.Ended != 0 && int64(in.EndedAt) < r.since {
+		return
+	}
+
+	read := in.Outages
+	if isOfInstance {
+		read = in.ServiceOutages
+	}
+
+	found, forgotten := read()
+	for i := range found {
+		found[i].ID = in.ID
+	}
+	r.outages = append(r.outages, found...)
+	r.unknown = append(r.unknown, forgotten...)
+}
+
+// isNamed reports whether an incident has the name of a thing, and is not about its certificate or the like.
+func isNamed(in *incident.Incident, k key) bool {
+	if in.Finding.Source != "" && in.Finding.Source != wire.SourceJob {
+		return false
+	}
+	return in.Subject.Name == k.name || k.kind == thing.Machine && strings.EqualFold(in.Subject.Name, k.name)
+}
+
+// readPhases adds the time that no incident covers. The log may be nil.
+func (r *accountReader) readPhases(log *incident.PhaseLog) {
+	if log == nil {
+		return
+	}
+
+	r.unknown = append(r.unknown, spans.Span{To: int64(log.Forgotten)})
+	for _, p := range log.Phases {
+		span := spans.Span{From: int64(p.From), To: endOf(p.To)}
+
+		switch p.Kind {
+		case incident.PhaseOutage:
+			span.ID = p.Incident
+			r.outages = append(r.outages, span)
+			r.firstSeen = min(r.firstSeen, span.From)
+		case incident.PhaseRetired:
+			r.excused = append(r.excused, span)
+		case incident.PhaseMinZero:
+			r.minZero = append(r.minZero, span)
+		}
+	}
+}
+
+// settle gives each moment to one list. A minimum of 0 excuses even an outage, and a known outage is never unknown.
+func (r *accountReader) settle(until int64) account {
+	a := account{firstSeen: r.firstSeen}
+
+	minZero := spans.Merge(r.minZero)
+	a.outages = spans.Subtract(spans.Merge(r.outages), minZero)
+	a.outages = slices.DeleteFunc(a.outages, func(o spans.Span) bool { return o.To <= r.since || o.From > until })
+
+	rest := func(list []spans.Span) []spans.Span {
+		return spans.Subtract(spans.Merge(spans.Clip(list, r.since, until)), a.outages)
+	}
+	a.excused = rest(append(r.excused, minZero...))
+	a.unknown = spans.Subtract(rest(r.unknown), a.excused)
+	return a
+}
+
+// endOf returns the end of a span, given a time that is 0 while it lasts.
+func endOf(at wire.Time) int64 { return int64(cmp.Or(at, incident.Ongoing)) }
+
+// historyOf returns the outages of a thing within 90 days, or nil if its kind has none.
 func (n *namespace) historyOf(k key) *wire.Outages {
 	if subjectKinds[k.kind] == "" {
 		return nil
 	}
 
-	h := &wire.Outages{Since: n.now - wire.Time(historyLength.Milliseconds()), Until: n.now}
-	outages, unknown := n.readPast(k)
+	since, until := int64(n.now)-incident.HistoryMS, int64(n.now)
+	a := n.accountOf(n.name, k, since, until, n.incidents.Open, n.incidents.Ended)
+	a.outages = spans.Clip(a.outages, since, incident.Ongoing)
 
-	outages = spans.Merge(spans.Clip(outages, int64(h.Since), incident.Ongoing))
-	if extra := len(outages) - maxSpans; extra > 0 {
-		unknown, outages = append(unknown, spans.Span{To: outages[extra-1].To}), outages[extra:]
+	if extra := len(a.outages) - maxSpans; extra > 0 {
+		cutAt := a.outages[extra-1].To
+		a.outages = a.outages[extra:]
+		a.excused = spans.Clip(a.excused, cutAt, until)
+		a.unknown = spans.Merge(append(a.unknown, spans.Span{From: since, To: cutAt}))
+	}
+	if extra := len(a.unknown) - maxSpans; extra > 0 {
+		a.unknown[extra].From = a.unknown[0].From
+		a.unknown = a.unknown[extra:]
 	}
 
-	unknown = spans.Subtract(spans.Merge(spans.Clip(unknown, int64(h.Since), int64(h.Until))), outages)
-	if extra := len(unknown) - maxSpans; extra > 0 {
-		unknown[extra].From, unknown = unknown[0].From, unknown[extra:]
+	return &wire.Outages{
+		Since:   wire.Time(since),
+		Until:   wire.Time(until),
+		Count:   len(a.outages),
+		TotalMS: a.downIn(since, until),
+		Outages: wireSpans(a.outages),
+		Unknown: wireSpans(a.unknown),
+		Excused: wireSpans(a.excused),
 	}
-
-	h.Count, h.Outages, h.Unknown = len(outages), wireSpans(outages), wireSpans(unknown)
-	for _, o := range spans.Clip(outages, int64(h.Since), int64(h.Until)) {
-		h.TotalMS += o.To - o.From
-	}
-	return h
-}
-
-// readPast returns the outages of a thing, and the times that may have had more. Neither list is merged.
-func (n *namespace) readPast(k key) (outages, unknown []spans.Span) {
-	stored, kind := n.incidents, subjectKinds[k.kind]
-	unknown = stored.Unknown(n.name, n.now)
-
-	for _, list := range [...][]*incident.Incident{stored.Open, stored.Ended} {
-		for _, in := range list {
-			var found, forgotten []spans.Span
-			switch {
-			case in.NS != n.name:
-				continue
-			case in.Cause == wire.IncidentOverflow: // it stands for failures that have opened no incident
-				forgotten = []spans.Span{{From: int64(in.Since), To: incident.Ongoing}}
-				if !in.IsOpen() {
-					forgotten[0].To = int64(in.EndedAt)
-				}
-			case in.Subject.Kind == kind && isNamed(in, k):
-				found, forgotten = in.Outages()
-			case k.kind == thing.Service && in.Service == k.name && in.StandsInForService():
-				found, forgotten = in.ServiceOutages()
-			}
-
-			for i := range found {
-				found[i].ID = in.ID
-			}
-			outages, unknown = append(outages, found...), append(unknown, forgotten...)
-		}
-	}
-	return outages, unknown
-}
-
-// isNamed reports whether an incident has the name of a thing, and is not about its certificate or the like.
-func isNamed(in *incident.Incident, k key) bool {
-	return (in.Subject.Name == k.name || k.kind == thing.Machine && strings.EqualFold(in.Subject.Name, k.name)) &&
-		slices.Contains([]string{"", wire.SourceJob}, in.Finding.Source)
 }
 
 func wireSpans(list []spans.Span) []wire.OutageSpan {
 	result := make([]wire.OutageSpan, len(list))
 	for i, s := range list {
-		if result[i] = (wire.OutageSpan{From: wire.Time(s.From), Incident: s.ID}); s.To != incident.Ongoing {
-			result[i].To = wire.Time(s.To)
-		}
+		result[i] = wire.OutageSpan{From: wire.Time(s.From), To: wireEnd(s), Incident: s.ID}
 	}
 	return result
+}
+
+// wireEnd returns the end of a span, or 0 while it lasts.
+func wireEnd(s spans.Span) wire.Time {
+	if s.To == incident.Ongoing {
+		return 0
+	}
+	return wire.Time(s.To)
+}
+
+// sinceShortageBegan dates a hidden record from the beginning of the shortage that it continues after a dismissal.
+func (n *namespace) sinceShortageBegan(in *incident.Incident) *incident.Incident {
+	if !in.Hidden {
+		return in
+	}
+
+	p := n.incidents.PhasesOf(in.NS, in.Subject, in.Finding.Source).Current()
+	if p.Incident == 0 || p.From >= in.Since {
+		return in
+	}
+
+	dated := *in
+	dated.Since = p.From
+	return &dated
 }

@@ -51,7 +51,7 @@ func (s *Snapshot) Overview(ns string, w wire.Window, statuses []string, p Page)
 			case p.Offset > 0:
 				p.Offset--
 			default:
-				rows = append(rows, s.row(svc, w))
+				rows = append(rows, s.row(ns, svc, w))
 			}
 		}
 	}
@@ -122,7 +122,7 @@ func (s *service) hasRecovered(w wire.Window) bool {
 	return s.past != nil && s.troubleAt != 0 && s.troubleAt >= int64(w.Since)
 }
 
-func (s *Snapshot) row(svc *service, w wire.Window) Row {
+func (s *Snapshot) row(ns string, svc *service, w wire.Window) Row {
 	r := Row{ServiceHealth: wire.ServiceHealth{
 		Service:     svc.name,
 		Status:      svc.status,
@@ -130,11 +130,12 @@ func (s *Snapshot) row(svc *service, w wire.Window) Row {
 		Counts:      svc.counts,
 		Deaths:      svc.deathsSince(int64(w.Since)),
 	}}
-	svc.measure(svc.pointsWithIncidents(s.wall, s.keptSince), w, &r.ServiceHealth)
+	s.measure(ns, svc, w, &r.ServiceHealth)
 
 	if r.Status == wire.StatusOK && svc.hasRecovered(w) {
 		r.Status = wire.StatusRecovered
 		r.StatusSince = wire.Time(svc.troubleAt)
+		r.RecoveredFrom = svc.troubleCause
 	}
 	if svc.past != nil {
 		r.LastDeathEpoch = svc.lastDeath.epoch

@@ -68,7 +68,7 @@ func TestStatusesWithinTheHour(t *testing.T) {
 		{name: "one of three crashes and a second is stopped", script: "up a b c; 1h; fail a; 10m; leave b; 9m", want: "web degraded 1-2"},
 		{name: "a replacement has yet to last", script: "up a b; 1h; fail a; 5s; up c; 5s", want: "web degraded 2"},
 		{name: "a death is dismissed", script: "up a b; 1h; fail a; dismiss all; 1s", want: "web ok 1"},
-		{name: "the last death is dismissed", script: "up a; 1h; fail a; dismiss all; 1s", want: "web stopped 0"},
+		{name: "the last death is dismissed", script: "up a; 1h; fail a; dismiss all; 1s", want: "web down 0"},
 		{name: "a dismissal follows a recovery", script: "up a b; 1h; fail a; 5s; up a; 1m; fail a; dismiss all; 1s", want: "web ok 1"},
 		{name: "a critical check is dismissed", script: "up a b; 1h; critical a; dismiss all; 1s", want: "web ok 1"},
 		{name: "an expected service never had a lease", script: "expect service/api; 1m", want: "api down 0-2"},
@@ -129,19 +129,21 @@ func TestAvailabilityCountsObservedTime(t *testing.T) {
 		want         string // minutes: down/observed, and outages as ago+down(before>fewest,deaths)
 	}{
 		{"younger than the window", "up a; 30m", 24 * hour, "0/30"},
-		{"one outage", "up a b; 1h; expire a; 5m; expire b; 10m; up c d; 45m", 24 * hour, "10/120 60+10(2>0,2)"},
+		{"one outage", "up a b; 1h; expire a; 5m; expire b; 10m; up c d; 45m", 24 * hour, "10/120 55+10(1>0,1)"},
 		{"the window cuts an outage", "up a; 1h; expire a; 1h; up a; 10m", 30 * minute, "20/30 70+60(1>0,1)"},
 		{"an outage before the window", "up a; 1h; expire a; 1h; up a; 2h", hour, "0/60"},
 		{"still down", "up a; 1h; fail a; 15m", 24 * hour, "15/75 15+15(1>0,1)"},
-		{"degraded is available", "up a b; 1h; critical a; 10m; pass a; 10m", 24 * hour, "0/80 20+0(2>1,0)"},
-		{"stopped is not", "up a; 1h; leave a; 10m; up b; 10m", 24 * hour, "10/80 20+10(1>0,0)"},
-		{"a restore", "up a; 1h; expire a; 10m; up b; 10m; restore; 5m", 24 * hour, "0/5 85+10(1>0,1)"},
-		{"the clock steps back", "up a; 1h; expire a; 4m; -3h; 6m; up b; 10m", 24 * hour, "10/80 20+10(1>0,1)"},
+		{"degraded is available", "up a b; 1h; critical a; 10m; pass a; 10m", 24 * hour, "0/80"},
+		{"below a minimum is not", "up a b; expect service/web; 1h; critical a; 10m; pass a; 10m", 24 * hour, "10/80 20+0(2>1,0)"},
+		{"nor is stopped", "up a; 1h; leave a; 10m; up b; 10m", 24 * hour, "10/80 20+10(1>0,0)"},
+		{"a restore", "up a; 1h; expire a; 10m; up b; 10m; restore; 5m", 24 * hour, "10/85 85+10(1>0,1)"},
+		{"the clock steps back", "up a; 4h; expire a; 4m; -3h; 6m; up b; 10m", 24 * hour, "10/80 20+10(1>0,1)"},
 		{"since is in the future", "up a; 1h", -hour, "0/0"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newScene(t, registry.Retention{})
-			w.play(c.script)
+			w.replicate()
+			w.play("0s; " + c.script)
 			a, row := w.availability("web", c.span)
 			got := fmt.Sprintf("%d/%d", row.DownMS/minute, row.ObservedMS/minute)
 			for _, o := range a.Outages {
@@ -159,7 +161,7 @@ func TestDrainBeforeTheOldestEventIsNoOutageSinceTheGrant(t *testing.T) {
 	w.play("up a; 5h; drain a")
 	w.pushOut(5)
 	w.play("1h")
-	if a, row := w.availability("web", 24*hour); len(a.Outages) != 1 || a.Outages[0].DownMS != hour || row.StatusSince != 0 {
+	if a, row := w.availability("web", 24*hour); len(a.Outages) != 0 || row.StatusSince != 0 {
 		t.Errorf("%+v, since %d", a.Outages, row.StatusSince)
 	}
 }
@@ -167,7 +169,7 @@ func TestDrainBeforeTheOldestEventIsNoOutageSinceTheGrant(t *testing.T) {
 func TestOutagesAreLimited(t *testing.T) {
 	w := newScene(t, registry.Retention{History: history.Limits{EventMS: 100 * hour}})
 	for range 150 {
-		w.play("up a; 31m; fail a; 1s")
+		w.play("up a; 31m; fail a; 1m")
 	}
 	a, row := w.availability("web", 100*hour)
 	if len(a.Outages) != wire.DefaultLimit || a.OutageCount != 150 || a.Outages[0].To != 0 || row.Deaths != 150 {
@@ -245,19 +247,22 @@ func TestServicesBeyondTheLimitOfIncidentsAreDown(t *testing.T) {
 		t.Errorf("%+v", o.Statuses)
 	}
 	w.play("dismiss all")
-	if o, _ := w.overview(hour); o.Statuses.Down != 0 {
+	if o, _ := w.overview(hour); o.Statuses != (wire.StatusCounts{Down: services}) {
 		t.Errorf("after a dismissal: %+v", o.Statuses)
+	}
+	if troubled, _ := w.fresh().List(&Query{Namespaces: []string{"default"}, Trouble: true, Caller: anybody{}, Limit: 1}); len(troubled) != 0 {
+		t.Errorf("got %+v in trouble after a dismissal, want nothing", troubled)
 	}
 }
 
-func TestOutageBeginsWithTheDeathThoughItsIncidentIsLate(t *testing.T) {
+func TestOutageHasItsDeathThoughItsIncidentIsLate(t *testing.T) {
 	w := newScene(t, registry.Retention{})
-	w.play("up a b; 1h; fail a; 1m")
+	w.play("up a; 1h; fail a; 1m")
 	late := w.incidents.Snapshot().Open[0].Clone()
-	late.Since += 20
+	late.Outage.Since += 20
 	s := NewFollower(w.View, func() *ledger.Snapshot { return &ledger.Snapshot{Open: []*incident.Incident{late}} }).Snapshot()
 	a, _, _ := s.Availability("default", "web", s.Window(0, w.Wall))
-	if want := (wire.Outage{From: late.Since - 20, Before: 2, Fewest: 1, Deaths: 1}); len(a.Outages) != 1 || a.Outages[0] != want {
+	if want := (wire.Outage{From: late.Outage.Since, DownMS: minute - 20, Before: 1, Deaths: 1}); len(a.Outages) != 1 || a.Outages[0] != want {
 		t.Errorf("%+v, want %+v", a.Outages, want)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
@@ -34,6 +35,7 @@ type replay struct {
 	keptSince   int64  // the time after which all events are kept; 0 if none was dropped
 	positions   tablePositions
 	incidents   *ledger.Snapshot
+	overflows   map[string][]*incident.Incident // open or ended, by namespace
 	forgotten   forgetting
 
 	rosters map[string]*roster

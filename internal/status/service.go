@@ -42,16 +42,17 @@ type past struct {
 	lastEnded       uint64 // the epoch of the last instance that ended in any way
 	expired, failed uint64 // see Follower.StartCounting
 	troubleAt       int64  // the end of the last trouble
+	troubleCause    string // see wire.ServiceHealth.RecoveredFrom
 
 	recent []string        // the ids that were in trouble last
 	left   []string        // the ids that left last
 	ailing map[string]bool // the ids that are critical or held; not for requests
 
 	// Only a shown service has these; see roster.showService.
-	incidents   []*incident.Incident // its own and those of its instances; see compareRelevance and awaitedIncident
-	open        *incident.Incident   // the gravest open one, or nil
-	wanted      []string             // some ids that are missing, critical or held
-	dismissedAt int64                // the last dismissal of an incident with a failing check
+	incidents []*incident.Incident // its own and those of its instances; see compareRelevance and awaitedIncident
+	open      *incident.Incident   // the gravest open one, or nil
+	wanted    []string             // some ids that are missing, critical or held
+	dismissed bool                 // it is down, but not in trouble, because its failure was dismissed or is tolerated
 }
 
 type death struct {
@@ -64,11 +65,10 @@ type lastDeath struct {
 	epoch, revision uint64
 }
 
-// point is a change of the number of alive instances, or the beginning or the end of trouble.
+// point is a change of the number of alive instances.
 type point struct {
-	at      int64
-	alive   int32
-	trouble bool
+	at    int64
+	alive int32
 }
 
 func (s *service) listedAs() string { return s.name }
@@ -183,6 +183,7 @@ func (s *service) move(id string, from, to history.Traits) {
 
 	if from.State == lease.Held {
 		s.troubleAt = s.now
+		s.troubleCause = wire.RecoveredFromHold
 		s.recent = remember(s.recent, strings.Clone(id))
 	}
 }
@@ -210,8 +211,8 @@ func statusOf(alive, trouble bool) string {
 
 // settle ends a change: it updates the status and the points. Of all trouble it knows only held leases.
 func (s *service) settle(when moment, keptSince int64) {
-	p := point{at: s.now, alive: int32(s.counts.Alive), trouble: s.counts.Held > 0}
-	if status := statusOf(p.alive > 0, p.trouble); status != s.status {
+	p := point{at: s.now, alive: int32(s.counts.Alive)}
+	if status := statusOf(p.alive > 0, s.counts.Held > 0); status != s.status {
 		s.status = status
 		s.statusSince = 0
 		if when.exact {
@@ -227,7 +228,7 @@ func (s *service) settle(when moment, keptSince int64) {
 	switch {
 	case n == 1 && s.past == nil && s.now < keptSince:
 		s.replaceLastPoint(p)
-	case n > 0 && s.points[n-1].alive == p.alive && s.points[n-1].trouble == p.trouble:
+	case n > 0 && s.points[n-1].alive == p.alive:
 	case n > 0 && s.points[n-1].at == p.at && !s.dipsBefore(p): // instances that start or end together
 		s.replaceLastPoint(p)
 	default:

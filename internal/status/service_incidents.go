@@ -25,7 +25,7 @@ func (n *roster) showService(name string) (_ *service, listed bool) {
 	if n.awaitsIncident(s) && !hasOpen {
 		incidents = slices.Concat([]*incident.Incident{s.awaitedIncident()}, incidents)
 	}
-	if len(incidents) == 0 && !s.inTrouble() {
+	if len(incidents) == 0 && !s.inTrouble() && !s.hasDiedOut() {
 		return s, !s.retired || live(s.counts) > 0
 	}
 
@@ -86,6 +86,9 @@ func (s *service) with(incidents []*incident.Incident, now int64) *service {
 	if since != 0 {
 		s.status = statusOf(alive, true)
 		s.statusSince = max(since, s.flippedAt)
+	} else if s.stillFails() {
+		s.status = wire.StatusDown
+		s.dismissed = true
 	}
 
 	slices.Reverse(s.wanted)
@@ -128,20 +131,57 @@ func (s *service) wantAiling() {
 	}
 }
 
-// noteEnd takes an incident that has ended. One that a person has ended is no recovery.
+// noteEnd takes an incident that has ended. One that a person has ended is no recovery, and brings no instance back.
 func (s *service) noteEnd(in *incident.Incident, at int64) {
-	if !s.inTrouble() {
+	byPerson := in.Outcome == wire.OutcomeDismissed || in.Outcome == wire.OutcomeWithdrawn
+	if !s.inTrouble() && (!byPerson || s.counts.Alive > 0) {
 		s.statusSince = max(s.statusSince, at)
 	}
-	if in.Outcome == wire.OutcomeDismissed && slices.ContainsFunc(in.Failures, func(f incident.Failure) bool { return f.Cause == wire.IncidentCritical }) {
-		s.dismissedAt = max(s.dismissedAt, at)
-	}
-	if in.Outcome != wire.OutcomeDismissed && in.Outcome != wire.OutcomeWithdrawn {
-		s.troubleAt = max(s.troubleAt, at)
-		for i := range in.Failures {
-			s.recent = remember(s.recent, in.Failures[i].ID)
+
+	if byPerson {
+		if s.troubleAt <= at {
+			s.troubleAt = 0 // an earlier recovery is not the last word
 		}
-	} else if s.troubleAt <= at {
-		s.troubleAt = 0 // an earlier recovery is not the last word
+		return
 	}
+
+	if at >= s.troubleAt {
+		s.troubleAt = at
+		s.troubleCause = gravestCause(in)
+	}
+	for i := range in.Failures {
+		s.recent = remember(s.recent, in.Failures[i].ID)
+	}
+}
+
+// gravestCause returns the cause of an incident, unless a death has followed it.
+func gravestCause(in *incident.Incident) string {
+	if hasFailure(in, wire.IncidentDied) {
+		return wire.IncidentDied
+	}
+	return in.Cause
+}
+
+func hasFailure(in *incident.Incident, cause string) bool {
+	return slices.ContainsFunc(in.Failures, func(f incident.Failure) bool { return f.Cause == cause })
+}
+
+// hasDiedOut reports whether the service has no instance, and its last one has died.
+func (s *service) hasDiedOut() bool {
+	if s.past == nil || live(s.counts) > 0 {
+		return false
+	}
+	return s.lastEnded != 0 && s.lastEnded == s.lastDeath.epoch
+}
+
+// stillFails reports whether a service without an open incident is down all the same, and neither stopped nor starting.
+func (s *service) stillFails() bool {
+	if s.status != wire.StatusStopped || s.counts.Critical == 0 {
+		return s.hasDiedOut()
+	}
+
+	return slices.ContainsFunc(s.incidents, func(in *incident.Incident) bool {
+		noneHealthySince := int64(in.EndedAt) >= s.flippedAt
+		return in.Outcome == wire.OutcomeDismissed && noneHealthySince && hasFailure(in, wire.IncidentCritical)
+	})
 }

@@ -21,14 +21,14 @@ func (s *service) thing(ns string) wire.Thing {
 	}
 
 	switch {
+	case s.past != nil && s.dismissed:
+		t.State = thing.Down
 	case s.status == wire.StatusDown:
 		t.State, t.Severity = thing.Down, wire.SeverityWarning
 	case s.status == wire.StatusDegraded:
 		t.State, t.Severity = thing.Degraded, wire.SeverityWarning
 	case c.Alive > 0:
 		t.State = thing.Up
-	case c.Critical > 0 && s.dismissedAt > s.flippedAt: // no instance has been healthy since
-		t.State = thing.Down
 	case c.Critical > 0:
 		t.State = thing.Starting
 	case c.Draining > 0:

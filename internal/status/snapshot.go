@@ -41,6 +41,7 @@ type Snapshot struct {
 	view      ledger.View
 	listed    listing[*contents]
 	incidents *ledger.Snapshot
+	overflows map[string][]*incident.Incident // see replay
 
 	now       wire.Time
 	wall      int64 // of the last entry
@@ -63,6 +64,7 @@ func newSnapshot(r *replay) *Snapshot {
 		view:       r.view,
 		listed:     r.listed,
 		incidents:  r.incidents,
+		overflows:  r.overflows,
 		wall:       r.wall,
 		keptSince:  r.keptSince,
 		namespaces: map[string]func() *namespace{},

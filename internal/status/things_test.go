@@ -48,7 +48,7 @@ func TestKindsAndStates(t *testing.T) {
 		{"serve a web; 1m; fail a", "service web down!"},
 		{"serve a web; 1m; fail a; 1m; serve a web", "service web recovering!"},
 		{"serve a web; 1m; fail a; 1m; serve a web; 1m", "service web up"},
-		{"serve a web; 1m; fail a; dismiss", "service web stopped"},
+		{"serve a web; 1m; fail a; dismiss", "service web down"},
 		{"serve a web; 1m; critical a; 1m; dismiss", "service web down"},
 		{"serve a web; 1m; critical a; 1m; dismiss; 1s; serve a web; 1m; leave a; start a web", "service web starting"},
 		{"serve a web; serve b pay; 1m; silence pay; fail a; fail b", "service web down!, service pay down~"},

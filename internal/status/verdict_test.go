@@ -26,7 +26,7 @@ func TestVerdictSaysWhatIsKnown(t *testing.T) {
 		"start a web":                             "notice: No incident is open; 1 service is starting",
 		"ping a; pause a":                         "notice: No incident is open; 1 job is paused",
 		"expect service web; 1s":                  "notice: No incident is open; 1 service is down",
-		"serve a web; 1m; fail a; 1m; dismiss":    "notice: No incident is open; 1 service is stopped",
+		"serve a web; 1m; fail a; 1m; dismiss":    "notice: No incident is open; 1 service is down",
 		"serve a web; silence web; fail a; 1m":    "notice: 1 incident is silenced; 1 service is down",
 		"tab a ann; hold a":                       "notice: No incident is open; 1 silent lease is held",
 		"device a; expect instance a; leave a;1s": "notice: No incident is open; 1 device is offline",

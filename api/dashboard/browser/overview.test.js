@@ -119,7 +119,7 @@ test('on ugly data, the first screen names what is wrong or was wrong', async (t
   await tab.expectText(section('webhook-relay'), /down since .* \(1\d min\) none is up, 4 dead/);
   await eventually(async () => assert.equal(await tab.page.locator(`${section('webhook-relay')} .row[data-state=expired]`).count(), 4)); // A phone has 2.
   await tab.expectText(section('ledger'), /^ledger stopped at .* none is left$/);
-  await tab.expectText(section('storefront'), /recovered at .* 120 up, after 120 deaths and 18 min with none up/);
+  await tab.expectText(section('storefront'), /recovered at .* 120 up, after 120 deaths; unavailable for 18 min/);
   assert.equal(await tab.page.locator(`${section('storefront')} .strip-loss`).count(), 1);
   assert.equal(await tab.page.locator('.healthy .strip-loss').count(), 0);
   assert.equal((await tab.page.locator('.healthy li').first().boundingBox())?.height, 26);

@@ -41,10 +41,10 @@ test('a service shows its availability, its outages, and its instances by state,
 
   await tab.visit('#/service/blip', /^blip is up$/);
   await tab.expectText('.lead', /^1 instance healthy\./);
-  await tab.expectText('.availability', /Available 99\.99 % of the 10 h( \d min)? observed .* Down .* 100 ms none up/);
+  await tab.expectText('.availability', /^Available 100 % of the 10 h( \d min)? observed (?!.* Down )/); // It was back within the grace period.
 
   await tab.visit('#/service/cron', /^cron is degraded$/);
-  await tab.expectText('.availability', / Outage .* down for 10 min, degraded for 3 h 5\d min, 2 deaths/);
+  await tab.expectText('.availability', /Available 98\.3\d % .* Down .* 10 min none up, 1 death/);
   await link('1 hour').click();
   await tab.expectText('.availability h2', 'Available 100 % of the 1 h observed within the hour');
 

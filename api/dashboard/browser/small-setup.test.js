@@ -102,6 +102,23 @@ test('a small setup shows the availability of each service within the span', asy
   await tab.expectText('[data-service=shop] .available', /^100 % available$/);
 });
 
+test('a service names what it has recovered from, even if that was before the span', async (t) => {
+  const now = Date.now();
+  /** @type {(minutesAgo: number, action: import('./nodes.js').Step['action'], service: string) => import('./nodes.js').Step} */
+  const step = (minutesAgo, action, service) =>
+    ({ at: now - minutesAgo * MINUTE_MS, action, ns: 'default', id: `${service}-1`, spec: { service }, ttl: 24 * 60 * MINUTE_MS });
+  const node = await startBackdatedNode([
+    step(180, 'register', 'shop'), step(180, 'register', 'blog'),
+    step(90, 'fail', 'shop'), step(90, 'critical', 'blog'),
+    step(30, 'register', 'shop'), step(30, 'register', 'blog'),
+  ]);
+  const tab = await openTab(t, node);
+
+  await tab.visit('#/?span=1h', /./);
+  await tab.expectText('[data-service=shop] header', /1 up, after the death of shop-1 at .*; unavailable for (29|30) min/);
+  await tab.expectText('[data-service=blog] header', /1 up, after a failed check; unavailable for (29|30) min/);
+});
+
 test('the layout survives a deploy, and changes only once', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);

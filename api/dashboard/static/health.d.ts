@@ -12,11 +12,13 @@ export interface ServiceHealth {
   service: string;
   status: Status;
   status_since?: string;
+  recovered_from?: string;
   counts: Counts;
   deaths: number;
   last_death?: Certificate;
   observed_ms: number;
   down_ms: number;
+  excused_ms?: number;
   series?: number[];
   instances?: Instance[];
   thing: Thing;

@@ -48,19 +48,23 @@ function covered(day, periods) {
  * @param {Period} day
  * @param {Period[]} outages
  * @param {Period[]} unknown
+ * @param {Period[]} excused
  */
-function dayCell(day, outages, unknown) {
+function dayCell(day, outages, unknown, excused) {
   const own = outages.filter((outage) => overlap(day, outage) > 0 || (outage.from >= day.from && outage.from < day.to));
   const unknownMs = covered(day, unknown);
+  const excusedMs = covered(day, excused);
   const date = formatDate(day.from);
 
   let words = own.length ? `${formatCount(own.length, 'outage')}, ${formatDuration(covered(day, own))}` : 'no outage';
   if (unknownMs && own.length) words += `; unknown for ${formatDuration(unknownMs)}`;
   else if (unknownMs) words = unknownMs < day.to - day.from ? `unknown for ${formatDuration(unknownMs)}` : 'unknown';
+  if (excusedMs) words += `; ${formatDuration(excusedMs)} not counted`;
 
+  const counts = !unknownMs && excusedMs < day.to - day.from;
   const { incident } = [...own].sort((a, b) => overlap(day, b) - overlap(day, a))[0] ?? {};
   const text = html`<span class="visually-hidden">${date}: ${words}</span>`;
-  return html`<li data-day=${own.length ? 'outage' : unknownMs ? 'unknown' : 'clear'} title="${date}: ${words}">
+  return html`<li data-day=${own.length ? 'outage' : counts ? 'clear' : 'unknown'} title="${date}: ${words}">
     ${incident ? html`<a href=${href('incidents', String(incident))}>${text}</a>` : text}
   </li>`;
 }
@@ -98,16 +102,19 @@ export function outageStrip(history, picker = nothing) {
   /** @type {(spans: OutageSpan[]) => Period[]} */
   const periods = (spans) => spans.map(({ from, to, incident }) => ({ from: Date.parse(from), to: to ? Date.parse(to) : until, incident }));
   const outages = periods(history.outages);
+  const excused = periods(history.excused ?? []);
   const unknown = [{ from: 0, to: since }, ...periods(history.unknown)];
   const days = daysBetween(unknown[1]?.from <= since ? unknown[1].to : since, until);
 
   const unknownMs = covered({ from: since, to: until }, unknown);
   const found = history.count ? `${formatCount(history.count, 'outage')}, ${formatDuration(history.total_ms)} in total.` : 'No outage.';
   const extent = unknownMs ? ` Records cover ${formatDuration(until - since - unknownMs)}; the rest is unknown.` : '';
+  const excusedMs = covered({ from: since, to: until }, excused);
+  const excuse = excusedMs ? ` For ${formatDuration(excusedMs)} it was retired or had a minimum of 0.` : '';
 
   return html`<section class="outage-strip" aria-label="Outages">
-    <header class="section-bar"><h2>Last ${DAYS} days</h2> <p title="A failure counts once it outlasts its grace period.">${found}${extent}</p>${picker}</header>
-    <ol class="outage-days" aria-label="Days">${days.map((day) => dayCell(day, outages, unknown))}</ol>
+    <header class="section-bar"><h2>Last ${DAYS} days</h2> <p title="A failure counts once it outlasts its grace period.">${found}${extent}${excuse}</p>${picker}</header>
+    <ol class="outage-days" aria-label="Days">${days.map((day) => dayCell(day, outages, unknown, excused))}</ol>
     <p class="note" aria-hidden="true">A column for each day since ${formatDate(days[0].from)}</p>
     ${outageList(history)}
   </section>`;

@@ -38,7 +38,7 @@ export function availabilityFigure({ observed_ms: observedMs, down_ms: downMs })
 }
 
 /**
- * Shows a span from the events, or the 90 days from the incidents.
+ * Shows the outages of a span beside its instances, or those of 90 days by the day.
  * @param {{thing: import('./thing.js').Description, availability: Availability | null}} standing
  * @param {Route} route
  */
@@ -54,7 +54,8 @@ export function historySection({ thing, availability }, route) {
     <header class="section-bar"><h2>${figure} ${spanWords(route)}</h2>${picker}</header>
     ${serviceStrip(health, window, contentWidth(), outages ?? [])}${stripAxis(window, contentWidth())}
     ${unknown === null ? nothing : html`<p class="note">The time since ${formatMoment(unknown, now())} is not known, so this may be too high.</p>`}
-    ${window.kept_since ? html`<p class="note">Events before ${formatMoment(window.kept_since, now())} are no longer kept. Earlier outages come from end records, and do not count towards the percentage.</p>` : nothing}
+    ${window.kept_since ? html`<p class="note">Events before ${formatMoment(window.kept_since, now())} are no longer kept, so the numbers of instances before then are not known.</p>` : nothing}
+    ${health.excused_ms ? html`<p class="note">For ${formatDuration(health.excused_ms)} it was retired or had a minimum of 0. That time does not count.</p>` : nothing}
     ${outageList(availability, route)}
   </section>`;
 }
@@ -83,14 +84,14 @@ function outageList({ outages, outage_count: count, window }, route) {
  */
 function outageRow({ from, to, down_ms: downMs, before, fewest, deaths }, until, { id, ns }) {
   const lengthMs = Math.max(0, (to ? Date.parse(to) : until) - Date.parse(from));
-  const mixed = !fewest && lengthMs - downMs >= MIN_DEGRADED_MS; // Else only downMs is exact: an incident may be dated late.
+  const mixed = !fewest && lengthMs - downMs >= MIN_DEGRADED_MS;
   const parts = mixed ? `down for ${formatDuration(downMs)}, degraded for ${formatDuration(lengthMs - downMs)}` : 'none up';
   const depth = fewest ? `as few as ${formatNumber(fewest)}${before > fewest ? ` of ${formatNumber(before)}` : ''} up` : parts;
   const range = { since: new Date(Date.parse(from) - MINUTE_MS).toISOString(), until: to && new Date(Date.parse(to) + MINUTE_MS).toISOString() };
   return html`<li>
     <b class=${fewest ? '' : 'end'}>${fewest ? 'Degraded' : mixed ? 'Outage' : 'Down'}</b>
     <span>${formatMoment(from, now())} to ${to ? `${formatMoment(to, Date.parse(from))} ${zoneName(to)}` : unknownSince() === null ? 'now' : `at least ${formatMoment(until, now())}`}</span>
-    <span>${formatDuration(fewest || mixed ? lengthMs : downMs)}${to ? '' : ' so far'}</span>
+    <span>${formatDuration(lengthMs)}${to ? '' : ' so far'}</span>
     <span class="soft">${depth}${deaths ? `, ${formatCount(deaths, 'death')}` : ''}</span>
     <a href=${href('events', '', ns, { service: id, ...range })} aria-label="Events of the outage at ${formatMoment(from, now())}">Events</a>
   </li>`;

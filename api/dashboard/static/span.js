@@ -54,7 +54,10 @@ export function fitSpan(route, time) {
  * @param {import('./health.js').ServiceHealth[]} services
  * @param {import('./browse.js').Window} window
  */
-export const knownSince = (services, window) => (window.kept_since ? 0 : Date.parse(window.until) - Math.max(...services.map((health) => health.observed_ms)));
+export function knownSince(services, window) {
+  if (window.kept_since) return 0;
+  return Date.parse(window.until) - Math.max(...services.map((health) => health.observed_ms + (health.excused_ms ?? 0)));
+}
 
 /**
  * Returns the links that choose the span.

@@ -193,18 +193,29 @@ function lackWords(lacking, deaths, lines) {
   return `${formatNumber(lacking)} ${Math.max(dead, deaths) >= lacking ? 'dead' : 'dead or missing'}`;
 }
 
+/** @type {Record<string, string>} What a service has recovered from, by the cause of its incident. */
+const LOSSES = { died: 'a death', critical: 'a failed check', missing: 'a shortage', crash_loop: 'repeated restarts', held: 'a hold' };
+
+/**
+ * Names what a service has recovered from. That may have happened before the span.
+ * @param {ServiceHealth} health
+ */
+function lossWords({ deaths, recovered_from: cause = '', last_death: death }) {
+  if (deaths) return formatCount(deaths, 'death');
+  if (cause === 'died' && death) return `the death of ${shortName(death.id)} at ${formatMoment(death.at, now())}`;
+  return LOSSES[cause] ?? 'trouble';
+}
+
 /**
  * Returns the counts of a service, with what it went through, or the reason and the end of its hold.
  * @param {ServiceHealth} health
  * @param {Instance[]} lines
  */
-export function serviceWords({ service, status, counts, deaths, down_ms: downMs }, lines = []) {
+export function serviceWords(health, lines = []) {
+  const { service, status, counts, deaths, down_ms: downMs } = health;
   const none = `none ${be(1)} ${status === 'stopped' && !liveTotal(counts) ? 'left' : 'up'}`;
   const words = [counts.alive ? '' : none, liveWords(counts), lackWords(counts.missing, deaths, lines)].filter(Boolean).join(', ');
-  if (status === 'recovered') {
-    const loss = deaths ? formatCount(deaths, 'death') : 'a failed check';
-    return `${words}, after ${loss}${downMs ? ` and ${formatRoughly(downMs)} with none up` : ''}`;
-  }
+  if (status === 'recovered') return `${words}, after ${lossWords(health)}${downMs ? `; unavailable for ${formatRoughly(downMs)}` : ''}`;
   if (!counts.held || currentTrouble()) return words;
   const holds = store.cluster?.protection.holds?.filter(({ ns }) => ns === store.ns) ?? [];
   const hold = holds.find((entry) => entry.service === service) ?? holds.find((entry) => !entry.service);

@@ -66,6 +66,7 @@ export interface Outages {
   total_ms: number;
   outages: OutageSpan[];
   unknown: OutageSpan[];
+  excused: OutageSpan[];
 }
 
 export interface OutageSpan {

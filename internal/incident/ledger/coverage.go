@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -52,6 +53,18 @@ func (s *Snapshot) Unknown(ns string, now wire.Time) []spans.Span {
 		return []spans.Span{{To: incident.Ongoing}}
 	}
 	return append([]spans.Span{{To: max(c.Since, int64(now)-c.RetentionMS, c.Pruned[ns])}}, c.Gaps...)
+}
+
+// PhasesOf returns the log of a subject, or nil. source is that of its findings, or "".
+func (s *Snapshot) PhasesOf(ns string, about wire.Subject, source string) *incident.PhaseLog {
+	wanted := incident.PhaseLog{NS: ns, Subject: about, Source: source}
+	i := sort.Search(len(s.Phases), func(i int) bool { return s.Phases[i].Compare(&wanted) >= 0 })
+
+	// An id can have been a job and an instance.
+	if i == len(s.Phases) || s.Phases[i].Compare(&wanted) != 0 || s.Phases[i].Subject.Kind != about.Kind {
+		return nil
+	}
+	return s.Phases[i]
 }
 
 // Cover returns the command that brings the record of Unknown up to date, or nil.

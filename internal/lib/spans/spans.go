@@ -49,3 +49,11 @@ func Subtract(list, holes []Span) (parts []Span) {
 	}
 	return Merge(parts)
 }
+
+// Length returns how much of a period a merged list covers.
+func Length(list []Span, from, to int64) (ms int64) {
+	for _, s := range list {
+		ms += max(0, min(s.To, to)-max(s.From, from))
+	}
+	return ms
+}

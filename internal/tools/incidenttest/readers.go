@@ -188,7 +188,11 @@ func (c *checker) checkAgreement(s *ledger.Snapshot) {
 		has := func(loud bool) bool {
 			return slices.ContainsFunc(s.Open, func(in *incident.Incident) bool { return in.Service == row.Service && !(loud && in.Silenced) })
 		}
-		if troubled := row.Status == wire.StatusDown || row.Status == wire.StatusDegraded; troubled != has(false) {
+		wasDismissed := slices.ContainsFunc(s.Ended, func(in *incident.Incident) bool {
+			return in.Service == row.Service && in.Outcome == wire.OutcomeDismissed && in.EndedAt >= row.StatusSince
+		})
+		staysDown := wasDismissed && row.Status == wire.StatusDown && row.Counts.Alive == 0
+		if troubled := row.Status == wire.StatusDown || row.Status == wire.StatusDegraded; troubled != has(false) && !staysDown {
 			c.fail(about, "the overview says %s, but an open incident: %v", row.Status, has(false))
 		}
 		if want := row.Status == wire.StatusDown && has(true); down[row.Service] != want {
