@@ -42,8 +42,6 @@ type Lease struct {
 	GrantedAt wire.Time
 	// staysCritical marks a drained or held machine with a failed check. That begins no failure, and ends none.
 	staysCritical bool
-
-	Contends, Owned bool // only for KindOf, Serves and IsContender
 }
 
 // HasOwner reports whether the lease belongs to a person or a device; see Engine.Screen.

@@ -112,7 +112,7 @@ func (in *Incident) adviseOnMinimum() string {
 		return "List the devices that are offline (" + words.Command("owners --state", in.NS, "offline") + ")."
 	case c.makeup == ofJobs:
 		remove := words.Command("expect service", in.NS, in.Subject.Name, "--delete")
-		return "Its jobs do not count, because a job is no running instance. If it is to have only jobs, delete its minimum (" + remove + ")."
+		return "Its jobs do not count, because they only run now and then. If it is to have only jobs, delete its minimum (" + remove + ")."
 	case c.skipsDevices:
 		return "Its devices do not count, because it has had instances too. For an alert on their number, give them a service of their own."
 	}

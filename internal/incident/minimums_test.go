@@ -89,7 +89,7 @@ func TestWhatElseMeetsAMinimum(t *testing.T) {
 		"no job": `
 			ping backup; expect service cron min=1; 31s; paged: service cron
 			summary: service cron is down: 0 of 1 instance healthy
-			advice: Its jobs do not count, because a job is no running instance. If it is to have only jobs, delete its minimum (rollcall expect service cron --delete).
+			advice: Its jobs do not count, because they only run now and then. If it is to have only jobs, delete its minimum (rollcall expect service cron --delete).
 			up cron-1; advice:; 31s; paged: service cron recovered`,
 		"devices beside a job": `ping backup; online cron-1; expect service cron min=1; 5m; news:`,
 		"a pinged instance": `
