@@ -2,6 +2,7 @@ package incident
 
 import (
 	"reflect"
+	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
 )
@@ -31,10 +32,12 @@ type Found struct {
 // SetFindings replaces all findings of a source. Call it after Start. Each finding is a subject of its own, which
 // is expected, and missing for as long as the finding stands.
 func (e *Engine) SetFindings(source string, list []Found) {
-	stands := make(map[*subject]bool, len(list))
+	before := e.findings[source]
+	delete(e.findings, source)
+
 	for _, f := range list {
 		s := e.subject(key{f.NS, source, f.Subject.Name})
-		stands[s] = true
+		e.noteFinding(s)
 		if reflect.DeepEqual(s.finding, &f) && s.count() == 0 {
 			continue
 		}
@@ -44,11 +47,26 @@ func (e *Engine) SetFindings(source string, list []Found) {
 		s.touch()
 	}
 
-	hasEnded := func(s *subject) bool { return s.finding != nil && s.kind == source && !stands[s] }
-	for _, s := range e.sortedSubjects(hasEnded) {
+	var ended []*subject
+	for k := range before {
+		if s := e.subjects[k]; s != nil && s.finding != nil && !e.findings[source][k] {
+			ended = append(ended, s)
+		}
+	}
+	slices.SortFunc(ended, compareSubjects)
+
+	for _, s := range ended {
 		s.setHealthy(true)
 		s.touch()
 	}
+}
+
+// noteFinding notes that the finding of a subject stands, until the next SetFindings of its source.
+func (e *Engine) noteFinding(s *subject) {
+	if e.findings[s.kind] == nil {
+		e.findings[s.kind] = map[key]bool{}
+	}
+	e.findings[s.kind][s.key] = true
 }
 
 // EndFinding says how a finding has ended. Call it with the SetFindings that leaves the finding out.

@@ -34,32 +34,7 @@ type version struct {
 	revision uint64 // of the live lease
 }
 
-// IDs returns the ids that may be jobs, by namespace. They are in no order, and may be repeated.
-func (l *Lister) IDs(view ledger.View) map[string][]string {
-	var pinged []core.Identity
-	view(func(r *registry.Replica, _ time.Duration) { pinged = r.Query().PingedIdentities() })
-
-	ids := map[string][]string{}
-	for _, who := range append(pinged, ledger.JobIDs(view)...) {
-		ids[who.NS] = append(ids[who.NS], who.ID)
-	}
-
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for ns := range l.known {
-		if ids[ns] == nil {
-			delete(l.known, ns)
-		}
-	}
-	return ids
-}
-
-// Load returns the jobs among the IDs of a namespace, by id.
-func (l *Lister) Load(view ledger.View, ns string, ids []string) []wire.Job {
-	return l.load(view, ns, ids, "")
-}
-
-// load is Load for the ids with a prefix. It remembers what it knew of the others.
+// load returns the jobs among some ids of a namespace that have a prefix, by id. It remembers what it knew of the others.
 func (l *Lister) load(view ledger.View, ns string, ids []string, prefix string) []wire.Job {
 	l.mu.Lock()
 	before := l.known[ns]

@@ -321,6 +321,7 @@ func (n *Node) openIncidents() error {
 	n.evaluator = evaluator.NewLeader(evaluator.Config{
 		Source: n.incidents, Term: n.terms.Serving, Commit: n.commit, Nodes: n.watchedNodes, Failing: &n.failing, MaxPingTTL: n.cfg.MaxPingTTL,
 		Receivers:    func() map[string]incident.Finding { return n.receivers.Troubles() },
+		AwaitTerm:    n.terms.AwaitServing,
 		Record:       n.Record,
 		HistorySpace: n.space.ForIncidents,
 		Logger:       n.log,

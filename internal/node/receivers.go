@@ -47,6 +47,8 @@ func (r receiverNode) Leading() (uint64, time.Time) {
 	return r.terms.Serving(), r.evaluator.CurrentAt()
 }
 
+func (r receiverNode) AwaitLeading(ctx context.Context) { r.terms.AwaitServing(ctx) }
+
 func (r receiverNode) Commit(ctx context.Context, c registry.Command) (registry.Result, error) {
 	return r.commit(ctx, c)
 }

@@ -2,7 +2,6 @@ package history
 
 import (
 	"iter"
-	"maps"
 
 	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
@@ -67,14 +66,9 @@ func (r *Reader) Ends() iter.Seq[*End] {
 	}
 }
 
-// NewestPingedEnds returns the newest end record of each id among those of pinged leases, in no
-// particular order.
-func (r *Reader) NewestPingedEnds() iter.Seq[*End] {
-	return maps.Values(r.ends.lists[pingedEnds].newest)
-}
-
-// NewestPingedEndsIn is NewestPingedEnds for one namespace. It compares the keys of the others, and reads none of their records.
-func (r *Reader) NewestPingedEndsIn(ns string) iter.Seq[*End] {
+// NewestPingedEnds returns the newest end record of each id of a namespace among those of pinged leases, in no
+// particular order. Of other namespaces it reads only the keys.
+func (r *Reader) NewestPingedEnds(ns string) iter.Seq[*End] {
 	return func(yield func(*End) bool) {
 		for who, end := range r.ends.lists[pingedEnds].newest {
 			if who.NS == ns && !yield(end) {

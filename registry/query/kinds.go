@@ -2,7 +2,6 @@ package query
 
 import (
 	"github.com/rollcall/rollcall/internal/protocol/ticketid"
-	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -30,27 +29,13 @@ func (r *Reader) ScanLoneIDs(ns, after string) (ids []string, next string) {
 	return ids, next
 }
 
-// PingedIdentities returns the ids of all namespaces that have a pinged lease, or whose last pinged lease died.
-func (r *Reader) PingedIdentities() (list []core.Identity) {
-	for epoch := range r.leases.Pings() {
-		ns, id, _ := r.leases.Holder(epoch)
-		list = append(list, core.Identity{NS: ns, ID: id})
-	}
-	for end := range r.history.NewestPingedEnds() {
-		if end.Died() {
-			list = append(list, core.Identity{NS: end.NS, ID: end.ID})
-		}
-	}
-	return list
-}
-
-// PingedIDs is PingedIdentities for one namespace.
+// PingedIDs returns the ids of a namespace that have a pinged lease, or whose last pinged lease died.
 func (r *Reader) PingedIDs(ns string) (ids []string) {
 	for epoch := range r.leases.PingedIn(ns) {
 		_, id, _ := r.leases.Holder(epoch)
 		ids = append(ids, id)
 	}
-	for end := range r.history.NewestPingedEndsIn(ns) {
+	for end := range r.history.NewestPingedEnds(ns) {
 		if end.Died() {
 			ids = append(ids, end.ID)
 		}

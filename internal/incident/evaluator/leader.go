@@ -49,6 +49,8 @@ type Config struct {
 	Source *Source
 	// Term returns the term in which the node serves as the leader, or 0.
 	Term func() uint64
+	// AwaitTerm returns when Term is not 0, or when ctx ends. It may be nil; then Run polls Term.
+	AwaitTerm func(ctx context.Context)
 	// Commit returns when the node has applied the command.
 	Commit func(context.Context, registry.Command) (registry.Result, error)
 	// Nodes returns the voters and the spares, by node id. It may be nil.
@@ -103,10 +105,13 @@ func (l *Leader) CurrentAt() time.Time {
 	return time.Time{}
 }
 
-// Run works until ctx ends.
+// Run works until ctx ends. It sleeps while the node does not lead.
 func (l *Leader) Run(ctx context.Context) {
 	for range backoff.Ticks(ctx, tickEvery) {
 		l.Tick(ctx)
+		if l.term == 0 && l.cfg.AwaitTerm != nil { // the tick has freed the state of the last term
+			l.cfg.AwaitTerm(ctx)
+		}
 	}
 }
 

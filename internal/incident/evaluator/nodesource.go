@@ -128,7 +128,6 @@ func (l *Leader) watchNodeSources(fresh bool) {
 			continue
 		}
 
-		// SetFindings visits every subject of the engine.
 		if found := w.found(); fresh || !reflect.DeepEqual(found, w.stated) {
 			l.follower.engine.SetFindings(w.source.Name, found)
 			w.stated = found

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"maps"
 	"math"
 	"time"
 
@@ -73,11 +74,60 @@ func (h *historyLimit) exceeds(e *entry[*incident.Incident]) bool {
 	return false
 }
 
+// historySize sums up a history, so that one within its limits need not be read. It never changes.
+type historySize struct {
+	all       usage
+	perNS     map[string]usage
+	oldestEnd wire.Time
+}
+
+// after returns the size after a change, which has resulted in history.
+func (h historySize) after(d delta[*incident.Incident], history []*entry[*incident.Incident]) historySize {
+	added := d.added
+	if len(d.removed) > 0 { // the oldest may be gone
+		h, added = historySize{}, history
+	}
+
+	perNS := make(map[string]usage, len(h.perNS))
+	maps.Copy(perNS, h.perNS)
+	h.perNS = perNS
+
+	for _, e := range added {
+		if h.all.count == 0 || e.value.EndedAt < h.oldestEnd {
+			h.oldestEnd = e.value.EndedAt
+		}
+		h.all = h.all.with(e)
+		h.perNS[e.value.NS] = h.perNS[e.value.NS].with(e)
+	}
+	return h
+}
+
+// fits reports whether the history is certain to have no excess.
+func (h historySize) fits(retention time.Duration, space core.Footprint, now wire.Time) bool {
+	for _, ns := range h.perNS {
+		if ns.count > MaxHistoryPerNS || ns.bytes > MaxHistoryBytesPerNS {
+			return false
+		}
+	}
+
+	footprint := registry.TableFootprint(h.all.count, h.all.bytes)
+	if footprint.Disk > space.Disk || footprint.Memory > space.Memory {
+		return false
+	}
+	if h.all.count > MaxHistory || h.all.bytes > MaxHistoryBytes {
+		return false
+	}
+	return h.oldestEnd >= now-wire.Time(retention.Milliseconds())
+}
+
 // Prune returns a command that deletes what is no longer needed, or nil: history beyond its limits or its space,
 // silences and startups that are over, and dismissals that the leader has carried out.
 func (s *Snapshot) Prune(retention time.Duration, space core.Footprint, now wire.Time) *registry.WriteIncidents {
 	c := new(registry.WriteIncidents)
-	beyond := excess(s.history, retention, space, now)
+	var beyond []*entry[*incident.Incident]
+	if !s.historySize.fits(retention, space, now) {
+		beyond = excess(s.history, retention, space, now)
+	}
 	beyond = beyond[:min(len(beyond), maxPruned)]
 	for _, e := range beyond {
 		c.Records = append(c.Records, record{Key: e.Key})

@@ -94,8 +94,11 @@ func (d *decodedTables) updateIncidents(s *Snapshot) (changed bool) {
 	}
 
 	ended := d.history.decode(byEnd)
-	s.history = d.history.entries
-	s.ended = splice(s.ended, valuesOf(ended.removed), valuesOf(ended.added), compareEnds)
+	if ended.any() {
+		s.history = d.history.entries
+		s.historySize = s.historySize.after(ended, s.history)
+		s.ended = splice(s.ended, valuesOf(ended.removed), valuesOf(ended.added), compareEnds)
+	}
 
 	dismissals := d.dismissals.decode(byKey)
 	if dismissals.any() {

@@ -30,6 +30,7 @@ func drawRecord(random *rand.Rand) record {
 		r = newRecord(tables.OpenIncidents, "", idName(id), in)
 	case 2, 3:
 		in.Outcome, in.Ended = wire.OutcomeRecovered, incident.Step(1+random.IntN(10))
+		in.NS, in.EndedAt = idName(id%3), wire.Time(1+random.IntN(1000))
 		r = newRecord(tables.History, "", idName(id), in)
 	case 4:
 		r = newRecord(tables.Dismissals, "", idName(id%2), dismissal{})
@@ -76,6 +77,9 @@ func TestReaderAgreesWithAFreshOne(t *testing.T) {
 			if !sameValues(got.Open, want.Open) || !sameValues(got.Ended, want.Ended) || !sameValues(got.Records, want.Records) ||
 				!sameValues(got.Expectations, want.Expectations) || got.Cursor != want.Cursor || got.Replicated != want.Replicated {
 				t.Fatalf("seed %d, step %d: got %+v, want %+v", seed, step, got, want)
+			}
+			if len(want.history) > 0 && !reflect.DeepEqual(got.historySize, want.historySize) {
+				t.Fatalf("seed %d, step %d: got a history of %+v, want %+v", seed, step, got.historySize, want.historySize)
 			}
 		}
 	}

@@ -33,15 +33,16 @@ type Snapshot struct {
 	// Records has the open incidents as they are stored: with hidden ones, and those that were only just dismissed.
 	Records []*incident.Incident
 
-	mark       history.Mark
-	rawCursor  string
-	roster     json.RawMessage // see SetRoster
-	coverage   entry[coverage]
-	dismissals map[uint64]entry[dismissal]
-	history    []*entry[*incident.Incident] // the latest end first
-	ended      []*incident.Incident         // the values of history
-	silences   []*entry[wire.Silence]
-	startups   []*entry[Startup]
+	mark        history.Mark
+	rawCursor   string
+	roster      json.RawMessage // see SetRoster
+	coverage    entry[coverage]
+	dismissals  map[uint64]entry[dismissal]
+	history     []*entry[*incident.Incident] // the latest end first
+	ended       []*incident.Incident         // the values of history
+	historySize historySize                  // only in the snapshots of a Reader
+	silences    []*entry[wire.Silence]
+	startups    []*entry[Startup]
 }
 
 // NewSnapshot returns a snapshot of records that are not replicated. It keeps as many ended ones as

@@ -91,11 +91,13 @@ func (s *Sender) prepareEvents(input Input) (d delivery) {
 		}
 	}
 	since := map[uint64]wire.Time{} // tells clusters apart, and the ids that repeat after a restore
-	for _, in := range slices.Concat(input.Open, input.Ended) {
-		if in.Ended != 0 && in.Ended <= s.state.Step {
-			break
+	for _, list := range [][]*incident.Incident{input.Open, input.Ended} {
+		for _, in := range list {
+			if in.Ended != 0 && in.Ended <= s.state.Step {
+				break
+			}
+			since[in.ID] = in.Since
 		}
-		since[in.ID] = in.Since
 	}
 	for _, in := range s.views(input, s.state.Step) {
 		news := func() []*item {

@@ -36,6 +36,8 @@ type Node interface {
 	// Leading returns the term in which the node leads, and when its incidents were last current. The
 	// time is zero unless it leads and has caught up.
 	Leading() (term uint64, currentAt time.Time)
+	// AwaitLeading returns when the node leads, or when ctx ends.
+	AwaitLeading(ctx context.Context)
 	// Commit returns when the node has applied the command.
 	Commit(context.Context, registry.Command) (registry.Result, error)
 	// Standing says how the node stands in its cluster.

@@ -4,21 +4,30 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
+// checkRosterEvery is the pause while the stored roster is right. Only a restore or another leader replaces it.
+const checkRosterEvery = time.Second
+
 // publishRoster commits a description of the receivers whenever this node leads, so that every node can say who gets alerts.
 func (g *Group) publishRoster(ctx context.Context, list []*Receiver) {
 	roster := rosterOf(list)
-	for backoff.AwaitTick(ctx, tickEvery) {
+	for pause := tickEvery; backoff.AwaitTick(ctx, pause); {
+		g.Node.AwaitLeading(ctx)
+		pause = tickEvery
 		if _, currentAt := g.Node.Leading(); currentAt.IsZero() {
 			continue
 		}
+
 		if c := g.Node.Stored().SetRoster(roster); c != nil {
 			_, _ = g.Node.Commit(ctx, c) // the next tick tries again
+		} else {
+			pause = checkRosterEvery
 		}
 	}
 }

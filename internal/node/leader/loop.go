@@ -235,7 +235,7 @@ func (l *Loop) beginService(lead *tenure, done serveDone) {
 	lead.served, lead.began, lead.checked = true, time.Now(), time.Now()
 	l.cfg.Terms.since.Store(new(time.Now()))
 	l.cfg.Terms.proposed.Store(new(lead.proposed))
-	l.cfg.Terms.serving.Store(lead.term)
+	l.cfg.Terms.beginServing(lead.term)
 	l.cfg.Route.UseOwnLog(lead.log)
 	l.cfg.Logger.Info("serving", "term", lead.term)
 }

@@ -1,8 +1,12 @@
 package leader
 
 import (
+	"context"
+	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // Terms tells other goroutines whether a node leads. Only its Loop changes them. The zero value
@@ -12,6 +16,33 @@ type Terms struct {
 	serving atomic.Uint64
 
 	since, proposed atomic.Pointer[time.Time] // set before serving
+
+	mu    sync.Mutex // guards began
+	began notify.Signal
+}
+
+// beginServing sets the term in which the node serves.
+func (t *Terms) beginServing(term uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	t.serving.Store(term)
+	t.began.Broadcast()
+}
+
+// AwaitServing returns when the node serves, or when ctx ends.
+func (t *Terms) AwaitServing(ctx context.Context) {
+	t.mu.Lock()
+	isServing, began := t.Serving() != 0, t.began.Next()
+	t.mu.Unlock()
+	if isServing {
+		return
+	}
+
+	select {
+	case <-began:
+	case <-ctx.Done():
+	}
 }
 
 // Leading returns the term in which the node is Raft leader, or 0.

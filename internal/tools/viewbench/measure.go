@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/localcluster"
 )
@@ -62,15 +63,22 @@ func measure(ctx context.Context, c *cluster, o options, size setup) error {
 	return b.memory(ctx)
 }
 
-// settle waits until no lease changes. After a long stop the leader corrects the deadline of every job.
+// settle waits until the log stands still. After a long stop the leader corrects the deadline of every job.
 func (b *bench) settle(ctx context.Context) error {
-	var last, node struct{ Revision uint64 }
-	for {
-		if err := b.call(ctx, http.MethodGet, "/v1/alive?limit=1", nil, &node); err != nil || node == last {
+	for last := uint64(0); ; backoff.Sleep(ctx, 2*time.Second) {
+		var status wire.Cluster
+		if err := b.call(ctx, http.MethodGet, "/v1/cluster", nil, &status); err != nil {
 			return err
 		}
-		last = node
-		backoff.Sleep(ctx, 2*time.Second)
+
+		var applied uint64
+		for _, n := range status.Nodes {
+			applied = max(applied, n.Applied)
+		}
+		if applied == last {
+			return nil
+		}
+		last = applied
 	}
 }
 
