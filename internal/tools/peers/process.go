@@ -137,8 +137,13 @@ func tryLock(dir string) (*os.File, error) {
 // cpuTime returns the CPU time that the processes have used since they started.
 func cpuTime(processes []*localcluster.Process) (sum time.Duration, err error) {
 	for _, p := range processes {
+		pid := p.PID()
+		if pid == 0 { // that clock would be this program's
+			return 0, fmt.Errorf("read the CPU time of %s: %w", p.Name, os.ErrProcessDone)
+		}
+
 		var used unix.Timespec
-		if err := unix.ClockGettime(cpuClockOf(p.PID()), &used); err != nil {
+		if err := unix.ClockGettime(cpuClockOf(pid), &used); err != nil {
 			return 0, fmt.Errorf("read the CPU time of %s: %w", p.Name, err)
 		}
 		sum += time.Duration(used.Nano())

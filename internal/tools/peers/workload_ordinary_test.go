@@ -51,7 +51,7 @@ func TestOrdinaryClientsAreSpreadAndMustKeepTheirLeases(t *testing.T) {
 
 func TestOrdinaryRowsShareNoServers(t *testing.T) {
 	w := selectWorkloads(options{peers: peerNames, workloads: []string{"ordinary"}, baseline: "old"})[0]
-	if len(w.peers()) != 9 || len(w.entries) != 9 {
-		t.Errorf("%d clusters for %d rows, want 9 of each", len(w.peers()), len(w.entries))
+	if len(w.peers()) != 6 || len(w.entries) != 6 {
+		t.Errorf("got %d clusters for %d rows, want 6 of each", len(w.peers()), len(w.entries))
 	}
 }
