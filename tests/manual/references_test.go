@@ -10,7 +10,7 @@ import (
 
 // foreignNames look like names of this project, but belong to something else.
 var foreignNames = []string{
-	"EventSource", "readyState", "WebSocket", "Cookie", // browsers
+	"EventSource", "readyState", "WebSocket", // browsers
 	"connectFromEnv", "drainDelay", "getTicket", "Infinity", "RangeError", "RollcallError", "shallowRef", // JavaScript
 	"AsyncLocalStorage", "uncaughtExceptionMonitor", "reportErrors",
 	"AbortSignal", "signal.throwIfAborted", "onRetry", "onError", "onMessage", "onMissed", "idleAfter", "watchStatus", "setIdle", "useRoom", "useFriends", "useStatus", "useConnection",
