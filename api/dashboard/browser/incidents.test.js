@@ -100,7 +100,7 @@ test('an incident is silenced, heard again and dismissed, by keyboard', async (t
   await tab.visit('#/', /^Service web is down$/);
   await tab.button('Dismiss…').press('Enter');
   await page.keyboard.type('retired\n');
-  await tab.expectText('h1', /^No incident is open; 1 service is stopped$/);
+  await tab.expectText('h1', /^No incident is open; 1 service is down$/);
   await tab.visit('#/incidents?show=ended', /^1 ended incident$/);
   await tab.expectText('.incident', /^Service web was dismissed by ann lasted .* Reason: “retired”/);
 });
