@@ -34,23 +34,32 @@ func (w *world) playWithMinimums(script string, failover bool) {
 func TestEveryRangeHasTheSameOutages(t *testing.T) {
 	for name, c := range map[string]struct{ script, outages, times, state string }{
 		"a dismissed check is one outage": {
-			"serve a web; 1m; critical a; 4m; dismiss; 5m; serve a web; 10m", "1-10", "9 of 20", "up since 10"},
+			"serve a web; 1m; critical a; 4m; dismiss; 5m; serve a web; 10m", "1-10", "9 of 20", "up since 10",
+		},
 		"and is down since its failure": {
-			"serve a web; 1m; critical a; 4m; dismiss; 5m", "1-", "9 of 10", "down since 1"},
+			"serve a web; 1m; critical a; 4m; dismiss; 5m", "1-", "9 of 10", "down since 1",
+		},
 		"a dismissed crash is retired, and no stop": {
-			"serve a web; 1m; fail a; 4m; dismiss; 5m", "1-5", "4 of 5, 5 excused", "down since 1"},
+			"serve a web; 1m; fail a; 4m; dismiss; 5m", "1-5", "4 of 5, 5 excused", "down since 1",
+		},
 		"until it runs again": {
-			"serve a web; 1m; fail a; 4m; dismiss; 5m; serve a web; 10m", "1-5", "4 of 15, 5 excused", "up since 10"},
+			"serve a web; 1m; fail a; 4m; dismiss; 5m; serve a web; 10m", "1-5", "4 of 15, 5 excused", "up since 10",
+		},
 		"a dismissed stop stays a stop": {
-			"serve a web; 1m; leave a; 4m; dismiss; 5m", "1-5", "4 of 5, 5 excused", "stopped since 1"},
+			"serve a web; 1m; leave a; 4m; dismiss; 5m", "1-5", "4 of 5, 5 excused", "stopped since 1",
+		},
 		"a declared service is not retired": {
-			"serve a web; min 1; 1m; fail a; 4m; dismiss; 5m", "1-", "9 of 10", "down since 1"},
+			"serve a web; min 1; 1m; fail a; 4m; dismiss; 5m", "1-", "9 of 10", "down since 1",
+		},
 		"until its expectation is deleted": {
-			"serve a web; min 1; 1m; fail a; 4m; dismiss; 2m; min none; 3m", "1-7", "6 of 7, 3 excused", "down since 1"},
+			"serve a web; min 1; 1m; fail a; 4m; dismiss; 2m; min none; 3m", "1-7", "6 of 7, 3 excused", "down since 1",
+		},
 		"a dismissed shortage keeps its beginning": {
-			"serve a web; serve b web; min 2; 1m; fail a; 4m; dismiss; 5m", "1-", "9 of 10", "degraded since 1"},
+			"serve a web; serve b web; min 2; 1m; fail a; 4m; dismiss; 5m", "1-", "9 of 10", "degraded since 1",
+		},
 		"a dismissal after the return does not lengthen the outage": {
-			"serve a web; 60s; fail a; 100s; serve a web; 25s; dismiss; 55s", "1-2", "1 of 4", "up since 3"},
+			"serve a web; 60s; fail a; 100s; serve a web; 25s; dismiss; 55s", "1-2", "1 of 4", "up since 3",
+		},
 
 		"a start is no outage":        {"start a web; 20s; serve a web; 40s", "", "0 of 1", "up since 0"},
 		"nor is a brief restart":      {"serve a web; 1m; fail a; 20s; serve a web; 100s", "", "0 of 3", "up since 1"},
@@ -61,9 +70,11 @@ func TestEveryRangeHasTheSameOutages(t *testing.T) {
 		"it ends before it is steady": {"serve a web; 1m; fail a; 4m; serve a web; 20s", "1-5", "4 of 5", "recovering since 5"},
 
 		"a minimum of 0 counts neither way": {
-			"serve a web; 2m; min 0; 1m; leave a; 4m; serve a web; min 1; 3m", "", "0 of 5, 5 excused", "up since 7"},
+			"serve a web; 2m; min 0; 1m; leave a; 4m; serve a web; min 1; 3m", "", "0 of 5, 5 excused", "up since 7",
+		},
 		"even after a crash": {
-			"serve a web; 1m; fail a; 2m; min 0; 4m", "1-3", "2 of 3, 4 excused", "down since 1"},
+			"serve a web; 1m; fail a; 2m; min 0; 4m", "1-3", "2 of 3, 4 excused", "down since 1",
+		},
 	} {
 		for _, failover := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, " ", failover), func(t *testing.T) {
