@@ -166,7 +166,8 @@ func AppendString(dst []byte, text string) []byte {
 // appendUnusualString leaves to encoding/json only the characters that codec.AppendJSONText writes differently.
 func appendUnusualString(dst []byte, text string) []byte {
 	for _, r := range text {
-		if r < ' ' || r == '\u2028' || r == '\u2029' || r == utf8.RuneError {
+		separatesLines := r == '\u2028' || r == '\u2029'
+		if r < ' ' || separatesLines || r == utf8.RuneError {
 			return appendAny(dst, text)
 		}
 	}

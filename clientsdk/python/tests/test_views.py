@@ -48,6 +48,21 @@ def test_addresses_are_those_that_take_requests(client, api):
     assert ready_address(dataclasses.replace(view.instances[0], address="0.0.0.0")) is None
 
 
+def test_addresses_follow_the_changes(client):
+    view = client.view()
+    assert view.wait(TIMEOUT)
+
+    b, a, _ = (client.register(id, address=f"{id}.internal:80") for id in "bac")
+    eventually(lambda: view.addresses == ["a.internal:80", "b.internal:80", "c.internal:80"])
+
+    view.addresses.clear()  # a copy
+    assert len(view.addresses) == 3
+
+    a.drain()
+    b.leave()
+    eventually(lambda: view.addresses == ["c.internal:80"])
+
+
 def test_id_that_only_resembles_a_tickets_has_an_address(client, api):
     api("leases/paymentprocessingservice.eu", "PUT", body={"owner": "shop", "address": "pay.internal", "port": 80})
     view = client.view()

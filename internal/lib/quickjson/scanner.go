@@ -30,7 +30,7 @@ func (s *scanner) peek() byte {
 	return 0
 }
 
-func isSpace(b byte) bool { return b == ' ' || b == '\n' || b == '\t' || b == '\r' }
+func isSpace(b byte) bool { return strings.IndexByte(" \n\t\r", b) >= 0 }
 
 func isDigit(b byte) bool { return '0' <= b && b <= '9' }
 

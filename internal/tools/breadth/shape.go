@@ -21,8 +21,9 @@ const (
 	minSize = 50     // each part has an item, and each client a call
 	maxSize = 10_000 // the room and an owner's mail are at their limits
 
-	fillers = 64 // concurrent requests
-	longTTL = 24 * time.Hour
+	fillers   = 64 // concurrent requests
+	fillTries = 5
+	longTTL   = 24 * time.Hour
 )
 
 // The rows and the programs in clients/ use these names, too.
@@ -78,12 +79,23 @@ func (c *cluster) fill(ctx context.Context) error {
 	}
 
 	for _, p := range shape {
-		err := inParallel(ctx, c.size/p.per, func(i int) error { return p.add(c, ctx, i) })
+		err := inParallel(ctx, c.size/p.per, func(i int) error { return c.addItem(ctx, p, i) })
 		if err != nil {
 			return fmt.Errorf("add %s: %w", p.name, err)
 		}
 	}
 	return nil
+}
+
+// addItem tries again after an election, which the load can cause on a busy machine.
+func (c *cluster) addItem(ctx context.Context, p part, i int) (err error) {
+	for range fillTries {
+		err = p.add(c, ctx, i)
+		if !clientsdk.IsNoLeader(err) {
+			break
+		}
+	}
+	return err
 }
 
 // inParallel calls do for 0 to n-1, up to the first error.
