@@ -28,7 +28,9 @@ type cluster struct {
 func startCluster(ctx context.Context, o options, dir string) (*cluster, error) {
 	addr := func(node, offset int) string { return localcluster.Loopback(o.port + 10*node + offset) }
 	place := func(i int, n *localcluster.Node) {
-		n.HTTP, n.Raft, n.Gossip = addr(i, 0), addr(i, 1), addr(i, 2)
+		n.HTTP = addr(i, 0)
+		n.Raft = addr(i, 1)
+		n.Gossip = addr(i, 2)
 		n.Args = append(n.Args, "--debug-addr", addr(i, 3))
 	}
 	nodes, err := localcluster.New(localcluster.Config{Binary: o.binary, Dir: dir, Size: o.nodes, Place: place})
