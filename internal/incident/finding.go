@@ -86,7 +86,12 @@ func (s *subject) setFinding(f *Found) {
 // showFinding copies the finding of the subject to its record.
 func (s *subject) showFinding() {
 	r, f := s.record, s.finding
-	if r == nil || f == nil || r.finding == f.Finding && r.addressed == f.Addressed {
+	if r == nil || f == nil {
+		return
+	}
+
+	r.addressed = f.Addressed
+	if r.finding == f.Finding {
 		return
 	}
 
@@ -110,6 +115,5 @@ func (s *subject) showFinding() {
 	r.cause = wire.IncidentCritical
 	r.subject = f.Subject
 	r.service = f.Member.Service
-	r.addressed = f.Addressed
 	r.finding = f.Finding
 }

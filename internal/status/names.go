@@ -2,6 +2,7 @@ package status
 
 import (
 	"slices"
+	"strconv"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -67,6 +68,23 @@ func (n *namespace) holderOf(id string) (k key, known bool) {
 		}
 	})
 	return k, known
+}
+
+// findFleet returns a service without instances, whose devices or machines meet its minimum. Call it for a thing without
+// a record: the evaluator keeps one for as long as a minimum is not met.
+func (n *namespace) findFleet(k key) (t wire.Thing, found bool) {
+	if k.kind != thing.Service || !n.hasMinimum(k.name) {
+		return wire.Thing{}, false
+	}
+
+	minimum := n.minimums()[k.name]
+	n.read(func(r *registry.Replica) { found = r.Presence().Count(n.name, k.name).Leases >= minimum }) // the record may be yet to come
+	if !found {
+		return wire.Thing{}, false
+	}
+
+	ref := wire.ThingRef{Kind: thing.Service, Name: k.name, State: thing.Up}
+	return wire.Thing{NS: n.name, ThingRef: ref, Reason: "it has its minimum of " + strconv.Itoa(minimum)}, true
 }
 
 // findPast returns a thing that only ended incidents know. A job that is no longer listed was retired.

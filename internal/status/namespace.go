@@ -220,7 +220,10 @@ func (n *namespace) find(k key) (wire.Thing, bool) {
 	if t := n.byKey[k]; t != nil {
 		return *t, true
 	}
-	return n.findPlain(k)
+	if t, found := n.findPlain(k); found {
+		return t, true
+	}
+	return n.findFleet(k)
 }
 
 // findPlain is find without regard to the thing's own incident.

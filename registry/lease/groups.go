@@ -38,7 +38,6 @@ type groups struct {
 	free       []uint32
 	namespaces map[string]*namespace
 	spellings  spellings // of namespaces
-
 }
 
 func newGroups() groups {
