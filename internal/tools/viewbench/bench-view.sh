@@ -1,5 +1,5 @@
 #!/bin/sh
-# make bench-view: the CPU time of status, lists and an idle leader in large clusters; ten minutes
+# make bench-view: CPU time of status and of a large idle leader; ten minutes
 # Prerequisites: build
 #
 # Fills a node with each setup in SETUPS (usual large), and measures it. ROLLCALL (bin/rollcall) is the
