@@ -11,7 +11,7 @@ import (
 // leaves, so it reaches the end record through nodes of any version.
 const MetaExit = "rollcall_exit"
 
-// Exit says why a lease leaves cleanly. Without one, a server was stopped, and batch work has finished.
+// Exit says why a lease leaves cleanly. Without one, the instance was stopped.
 type Exit string
 
 // The values of Exit. They are stored in end records, so their texts must not change.
@@ -24,8 +24,6 @@ const (
 	ExitRecycled Exit = "recycled"
 	// ExitRetired says that the instance was removed from its agent's file, and will not return.
 	ExitRetired Exit = "retired"
-	// ExitStopped says that rollcall run was asked to stop a command without an address.
-	ExitStopped Exit = "stopped"
 )
 
 // IsSuccess reports whether the instance has done its work.

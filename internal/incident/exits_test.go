@@ -11,7 +11,7 @@ import (
 
 // exits has the verbs for a container that exits by itself with 0, and for an instance that its agent's file has lost.
 var exits = map[string]catalog.Exit{
-	"finish": catalog.ExitFinished, "finish-rm": catalog.ExitRemoved, "recycle": catalog.ExitRecycled, "retire": catalog.ExitRetired, "stop": catalog.ExitStopped,
+	"finish": catalog.ExitFinished, "finish-rm": catalog.ExitRemoved, "recycle": catalog.ExitRecycled, "retire": catalog.ExitRetired,
 }
 
 // playExit does what an agent does: the lease drains with the exit in its meta, and leaves. A run that was never

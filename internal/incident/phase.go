@@ -2,7 +2,6 @@ package incident
 
 import (
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 // An incident says whom to tell, and can end while its subject is still down. A phase says how the time counts that
@@ -70,7 +69,8 @@ func (s *subject) mayLoseLastInstance(c *Change) bool {
 	return s == nil || s.instances() <= 1
 }
 
-// noteDeparture notes the clean end of an instance of a service. That of batch work is none, unless it was stopped.
+// noteDeparture notes the clean end of an instance of a service. It is a stop unless the instance says otherwise, or
+// may be the member of a room.
 func (s *subject) noteDeparture(t *transition) {
 	c := &t.change
 	leaves := c.End == Left && t.before.State != Absent && t.chargesEnd
@@ -78,10 +78,11 @@ func (s *subject) noteDeparture(t *transition) {
 		return
 	}
 
-	switch exit := c.Details.Exit; {
+	switch d := &c.Details; {
 	case c.retires():
 		s.departure = departedForGood
-	case exit == catalog.ExitStopped, exit == "" && t.before.isServer():
+	case d.Exit != "":
+	case t.before.isServer(), d.Parent == "", d.FromCatalog:
 		s.departure = departedByStop
 	}
 }

@@ -73,11 +73,11 @@ func TestPhases(t *testing.T) {
 			server web-1; expect service web min=1; 1m; phases: service web min_0 60-180`,
 
 		"a stopped worker has an outage without an alert": `
-			up etl-1; 1m; stop etl-1; 4m; up etl-1; 1m; phases: service etl outage 60-300; news:; paged:`,
-		"for a day at most":        `up etl-1; 1m; stop etl-1; 1m; paged:; 25h; phases: service etl outage 60-86460, service etl retired 86460-`,
-		"but not for a restart":    `up etl-1; 1m; stop etl-1; 20s; up etl-1; 1m; phases:`,
-		"nor beside another":       `up etl-1 etl-2; 1m; stop etl-1; 4m; phases:`,
-		"nor between batch runs":   `up etl-1; 1m; leave etl-1; 4m; server web-1; finish web-1; 4m; phases:`,
+			up etl-1; 1m; leave etl-1; 4m; up etl-1; 1m; phases: service etl outage 60-300; news:; paged:`,
+		"for a day at most":        `up etl-1; 1m; leave etl-1; 1m; paged:; 25h; phases: service etl outage 60-86460, service etl retired 86460-`,
+		"but not for a restart":    `up etl-1; 1m; leave etl-1; 20s; up etl-1; 1m; phases:`,
+		"nor beside another":       `up etl-1 etl-2; 1m; leave etl-1; 4m; phases:`,
+		"nor between batch runs":   `up etl-1; 1m; finish etl-1; 4m; server web-1; finish web-1; 4m; phases:`,
 		"a kept drain is no cover": `server web-1; keep web-1; 1m; leave web-1; 4m; phases: service web outage 60-; paged:`,
 		"a service that stops with its agent": `
 			agent db1; serves db1 web-1; 1m; leave web-1; leave agent:db1; 4m; phases: service web retired 60-`,

@@ -66,7 +66,7 @@ func TestNextSnapshotReadsNoMoreWithMoreThings(t *testing.T) {
 				w.View(read)
 			}, noIncidents)
 			w.firstScreen(f)
-			w.firstScreen(f)
+			f.replay.forgotten = forgetting{mark: f.replay.mark, clusterMS: f.replay.clusterMS, checked: n} // no pass is due
 
 			views = 0
 			work = w.firstScreen(f).work.Load()

@@ -23,6 +23,7 @@ type service struct {
 	draft    bool  // no snapshot has it
 	nameable bool  // it is known to be no room; see history.Traits.Nested
 	retired  bool  // the last instance that ended was pinged, and left cleanly
+	finished bool  // the last instance that ended has said that its work is done
 	shared   int32 // so many points belong to a snapshot, too
 
 	first       uint64 // the revision of its first change
@@ -140,6 +141,7 @@ func (s *service) end(ch *history.Change, at int64) {
 
 	s.needPast()
 	s.lastEnded = ch.Before.Epoch
+	s.finished = false // see roster.readExit
 	s.retired = ch.Before.Pinged && !ch.Died
 	if ch.Died {
 		s.deaths = append(s.deaths, death{at: s.now, epoch: ch.Before.Epoch})

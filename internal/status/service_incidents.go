@@ -5,8 +5,11 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/lease"
 )
 
 // showService returns a service as snapshots show it: with its incidents, which say what is wrong.
@@ -20,6 +23,10 @@ func (n *roster) showService(name string) (_ *service, listed bool) {
 	case s == nil: // nothing else is known of it
 		s = &service{name: name, born: int64(incidents[0].Since)}
 	}
+
+	if s.draft && live(s.counts) == 0 {
+		n.readExit(s)
+	}
 	s.draft = false
 
 	if n.awaitsIncident(s) && !hasOpen {
@@ -32,6 +39,17 @@ func (n *roster) showService(name string) (_ *service, listed bool) {
 	shown := s.with(incidents, n.replay.wall)
 	n.replay.work += (len(incidents) + len(shown.ailing)) / cheapPerThing
 	return shown, !s.retired || live(s.counts) > 0 || shown.inTrouble()
+}
+
+// readExit notes in a draft without instances whether the last one has finished its work.
+func (n *roster) readExit(s *service) {
+	var end lease.EndRecord
+	var kept bool
+	n.replay.read(func(r *registry.Replica) { end, kept = r.History().EndRecordOf(s.lastEnded) })
+
+	if spec, _ := end.Spec(); kept && !end.Died() {
+		s.finished = catalog.Exit(spec.MetaValue(catalog.MetaExit)).IsSuccess()
+	}
 }
 
 // awaitsIncident reports whether the last death of a service must not pass for a stop although it has no incident: the

@@ -63,13 +63,13 @@ func (n *namespace) readMinimums() map[string]int {
 	return declared
 }
 
-// countResting returns how many services are stopped, and were declared to need no instance.
+// countResting returns how many services are stopped because they have finished their work, or need no instance.
 func (n *namespace) countResting() (resting int) {
-	for name, minimum := range n.minimums() {
-		if minimum > 0 {
+	for _, s := range n.ranking().stopped {
+		if minimum, declared := n.minimums()[s.name]; !s.finished && (!declared || minimum > 0) {
 			continue
 		}
-		if t, _ := n.find(key{thing.Service, name}); t.State == thing.Stopped {
+		if t, _ := n.find(key{thing.Service, s.name}); t.State == thing.Stopped {
 			resting++
 		}
 	}

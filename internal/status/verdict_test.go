@@ -18,6 +18,8 @@ func TestVerdictSaysWhatIsKnown(t *testing.T) {
 		"1s": "notice: No incident is open",
 		"serve a web; ping b; lock c host; tab d ann; device e; leave e": "ok: All is well",
 		"serve a web; serve b web; drain a":                              "ok: All is well",
+		"batch a report; leave a":                                        "ok: All is well",
+		"batch a report; leave a; work b report; leave b":                "notice: No incident is open; 1 service is stopped",
 		"work a report; rest report; leave a":                            "ok: All is well",
 
 		"serve a web; leave a":                    "notice: No incident is open; 1 service is stopped",

@@ -109,6 +109,8 @@ func (w *world) command(verb, id, service, other string) registry.Command {
 		if other != "" {
 			grant.Spec.Meta = []lease.Pair{{Key: hostname.MetaKey, Value: other}}
 		}
+	case "batch": // ID SERVICE
+		grant.Spec.Meta = []lease.Pair{{Key: catalog.MetaExit, Value: string(catalog.ExitFinished)}}
 	case "start":
 		grant.Draining, grant.Spec.Check = true, lease.CheckResult{Critical: true}
 	case "boot": // MACHINE [HOST]

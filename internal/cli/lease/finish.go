@@ -45,15 +45,11 @@ func (w finishWatch) sawSignal() bool {
 	return len(w.signals) > 0
 }
 
-// runAndNoteFinish calls run, which runs CMD, and sets c.exit. The cluster takes the plain end of a lease with an
-// address for a stop, and that of any other for finished work. So only the opposite needs to be said.
+// runAndNoteFinish calls run, which runs CMD, and sets c.exit if CMD has finished its work. The cluster takes any other
+// clean end of an instance for a stop.
 func (c *runCommand) runAndNoteFinish(reg *clientsdk.Registration, run func() (int, error)) (int, error) {
-	if reg.Address == "" && reg.Port == 0 {
-		code, err := run()
-		if c.askedToStop && c.failure == "" && reg.Service != "" {
-			c.exit = catalog.ExitStopped
-		}
-		return code, err
+	if reg.Service == "" && reg.Address == "" && reg.Port == 0 {
+		return run()
 	}
 
 	watch := newFinishWatch()
