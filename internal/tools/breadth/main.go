@@ -120,7 +120,7 @@ func measureAt(ctx context.Context, o options, size int, results []result) error
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 
 	c, err := startCluster(ctx, o, dir, size)
 	if err != nil {
