@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/url"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -38,17 +39,21 @@ An invisible owner counts as offline. WAITING counts the messages that no device
 }
 
 func (c *ownersCommand) listOwners(cmd *cobra.Command, r *command.Client, _ []string) error {
-	all, query := wire.OwnersPage{Owners: []wire.ListedOwner{}}, c.Query()
+	query := c.Query()
 	query.Set("limit", strconv.Itoa(wire.MaxLimit))
 	command.SetUnlessEmpty(query, "state", c.state)
 	command.SetUnlessEmpty(query, "owner_prefix", c.prefix)
+
+	var lists [][]wire.ListedOwner
 	pages, err := command.FetchPages(cmd.Context(), r, wire.PathOwners, query, func(page *wire.OwnersPage) string {
-		all.Owners = append(all.Owners, page.Owners...)
+		lists = append(lists, page.Owners)
 		return page.NextCursor
 	})
 	if err != nil {
 		return err
 	}
+
+	all := wire.OwnersPage{Owners: slices.Concat(lists...)}
 	command.WarnOfStaleness(cmd.ErrOrStderr(), pages.Header)
 	defer c.HintAtScope(cmd, r, len(all.Owners), thing.Person, thing.Device)
 	return c.Print(cmd.OutOrStdout(), pages.Result(all), func(w io.Writer, wide bool) error {
