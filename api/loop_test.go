@@ -156,7 +156,8 @@ func TestRegistrationsMove(t *testing.T) {
 	}{
 		{"{}", nil, 5, 4, 3}, // the list before them made the connection package http's
 		{"{}", []option{key}, 5, 4, 3},
-		{"{}", []option{header("X", "y")}, 5, 0, 2},
+		{"{}", []option{header("X", "y")}, 5, 4, 3},
+		{"{}", []option{header("Accept", wire.TypeJSON+", "+wire.TypeCBOR+";q=0.1")}, 5, 0, 2},
 		{"", nil, 5, 0, 2},
 		{large, nil, 5, 0, 2},
 		{large + large[2:], nil, 5, 0, 2},

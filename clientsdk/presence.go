@@ -3,13 +3,13 @@ package clientsdk
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"iter"
 	"net/http"
 	"net/url"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/quickjson"
 	"github.com/rollcall/rollcall/internal/sdk/bootclock"
 	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
@@ -91,7 +91,7 @@ func watchView[T any](ctx context.Context, c *Client, q WatchQuery, view string,
 		case change.data == nil:
 			return true // an event of a newer node
 		default:
-			failure = quickjson.Unmarshal(change.data, &event)
+			failure = json.Unmarshal(change.data, &event)
 		}
 		return failure == nil && yield(event)
 	})

@@ -1,6 +1,7 @@
 package clientsdk
 
 import (
+	"encoding/json"
 	"maps"
 	"slices"
 	"sync"
@@ -8,7 +9,6 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/notify"
-	"github.com/rollcall/rollcall/internal/lib/quickjson"
 	"github.com/rollcall/rollcall/internal/sdk/bootclock"
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
@@ -90,12 +90,12 @@ func (s *session) Pushed(l *transport.Link, op string, frame []byte) {
 	switch op {
 	case wire.OpMessage:
 		var p wire.PushedMessage
-		if quickjson.Unmarshal(frame, &p) == nil && p.NS == s.client.config.Namespace {
+		if json.Unmarshal(frame, &p) == nil && p.NS == s.client.config.Namespace {
 			s.deliverMessage(&push{link: l, to: p.To, message: p.Message, read: l.ReadTimeOf(p.SessionMS)})
 		}
 	case wire.OpLost:
 		var p wire.LostLease
-		if quickjson.Unmarshal(frame, &p) == nil {
+		if json.Unmarshal(frame, &p) == nil {
 			s.reportLost(&p)
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/quickjson"
 	"github.com/rollcall/rollcall/internal/lib/sse"
 	"github.com/rollcall/rollcall/internal/sdk/bootclock"
 	"github.com/rollcall/rollcall/internal/sdk/call"
@@ -285,7 +284,7 @@ func (w *watcher) deliverChanges(node *transport.Node, f *transport.EventStream,
 // stalenessOf returns the staleness that a bookmark reports, or StalenessUnknown.
 func stalenessOf(bookmark []byte) time.Duration {
 	var b wire.Bookmark
-	if quickjson.Unmarshal(bookmark, &b) != nil || b.StalenessMS == nil || *b.StalenessMS >= uint64(StalenessUnknown/time.Millisecond) {
+	if json.Unmarshal(bookmark, &b) != nil || b.StalenessMS == nil || *b.StalenessMS >= uint64(StalenessUnknown/time.Millisecond) {
 		return StalenessUnknown
 	}
 	return time.Duration(*b.StalenessMS) * time.Millisecond
@@ -321,10 +320,10 @@ func changeOf(f sse.Event) (Change, error) {
 	var err error
 	if f.Name == wire.EventSnapshot {
 		var s wire.Snapshot
-		err = quickjson.Unmarshal(f.Data, &s)
+		err = json.Unmarshal(f.Data, &s)
 		change.Revision, change.Leases, change.More = s.Revision, s.Leases, s.More
 	} else {
-		err = quickjson.Unmarshal(f.Data, &change.Event)
+		err = json.Unmarshal(f.Data, &change.Event)
 	}
 	if err != nil {
 		return Change{}, fmt.Errorf("the event does not come from a rollcall node: %w", err)

@@ -268,7 +268,7 @@ func TestTheClientImportsNoServerCode(t *testing.T) {
 	const module = "github.com/rollcall/rollcall/"
 	allowed := regexp.MustCompile(`^(github\.com/gorilla/websocket|golang\.org/x/text/.+|` + module +
 		`(clientsdk|internal/sdk/\w+|api/wire|internal/protocol/(apipath|hostname|lockname|ticketid)|` +
-		`internal/lib/(backoff|localzone|loglimit|minheap|notify|sse|textfile|transfer)))$`)
+		`internal/lib/(backoff|localzone|loglimit|minheap|notify|rawio|sse|textfile|transfer)))$`)
 	output, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", "{{if not .Standard}}{{.ImportPath}}{{end}}", module+"clientsdk").Output()
 	if err != nil || len(output) == 0 {
 		t.Fatalf("go list printed %q: %v", output, err)

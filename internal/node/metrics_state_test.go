@@ -92,10 +92,12 @@ func TestRestartsAndRestoresCountNoExpiry(t *testing.T) {
 
 		c.registerInstance("c", "after", time.Second)
 		sleep(5 * time.Second)
+		c.wantOnAll(samples{aliveOf("after"): 0, expiredOf("after"): 1})
+
 		backup, _ := c.makeForeignBackup()
 		c.restoreBackup(c.awaitLeader(), "?force=true", backup)
 		sleep(time.Second)
-		c.wantOnAll(samples{aliveOf("after"): 0, expiredOf("after"): 1, aliveOf("web"): 1, expiredOf("web"): 0})
+		c.wantOnAll(samples{aliveOf("after"): absent, expiredOf("after"): absent, aliveOf("web"): 1, expiredOf("web"): 0})
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"time"
 
+	fastjson "github.com/segmentio/encoding/json"
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -20,7 +21,6 @@ import (
 	"github.com/rollcall/rollcall/clientsdk/admin"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
-	"github.com/rollcall/rollcall/internal/lib/quickjson"
 	"github.com/rollcall/rollcall/internal/protocol/apipath"
 	"github.com/rollcall/rollcall/internal/sdk/call"
 	"github.com/rollcall/rollcall/internal/sdk/private"
@@ -97,10 +97,11 @@ func RequestJSON[T any](ctx context.Context, r *Client, q Request) (*T, []byte, 
 	return v, body, err
 }
 
-// DecodeResponse decodes the body of an answer into a new T.
+// DecodeResponse decodes the body of an answer into a new T. With encoding/json, that would be most of the
+// CPU time of a long list.
 func DecodeResponse[T any](body []byte) (*T, error) {
 	v := new(T)
-	if err := quickjson.Unmarshal(body, v); err != nil {
+	if err := fastjson.Unmarshal(body, v); err != nil {
 		return nil, fmt.Errorf("decode the response: %w", err)
 	}
 	return v, nil

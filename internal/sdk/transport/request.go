@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -17,7 +18,6 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
-	"github.com/rollcall/rollcall/internal/lib/quickjson"
 	"github.com/rollcall/rollcall/internal/lib/transfer"
 	"github.com/rollcall/rollcall/internal/protocol/apipath"
 	"github.com/rollcall/rollcall/internal/sdk/bootclock"
@@ -107,7 +107,7 @@ func (k *Call) needsFreshData() bool {
 // decodeAnswer decodes the answer to a call, and checks that it belongs to the call.
 func (k *Call) decodeAnswer(r Reply, out any) error {
 	if out != nil {
-		if err := quickjson.Unmarshal(r.Body, out); err != nil {
+		if err := json.Unmarshal(r.Body, out); err != nil {
 			return foreignAnswer(r.from.Host, err)
 		}
 	}

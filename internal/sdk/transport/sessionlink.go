@@ -14,7 +14,6 @@ import (
 
 	"github.com/gorilla/websocket"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/quickjson"
 	"github.com/rollcall/rollcall/internal/lib/transfer"
 	"github.com/rollcall/rollcall/internal/sdk/bootclock"
 )
@@ -209,7 +208,7 @@ func (l *Link) dispatchFrame(frame []byte) error {
 	}
 
 	var head frameHeader
-	if err := quickjson.Unmarshal(frame, &head); err != nil {
+	if err := json.Unmarshal(frame, &head); err != nil {
 		return fmt.Errorf("the frame does not come from a rollcall node: %w", err)
 	}
 	switch head.Op {
@@ -297,7 +296,7 @@ type frameHeader struct {
 // problemIn returns the problem in an answer whose op is "error".
 func (l *Link) problemIn(frame []byte) error {
 	var p wire.Problem
-	if err := quickjson.Unmarshal(frame, &p); err != nil || p.Code == "" {
+	if err := json.Unmarshal(frame, &p); err != nil || p.Code == "" {
 		return foreignAnswer(l.Node.Host, fmt.Errorf("%.100q", frame))
 	}
 	return WithRetryAfter(&p, frameRetryAfter)
@@ -414,7 +413,7 @@ func (l *Link) ReadTimeOf(sessionMS int64) ReadTime {
 // joinPart adds a part to its frame, and dispatches the frame after the last one.
 func (l *Link) joinPart(data []byte) error {
 	var part wire.Part
-	if err := quickjson.Unmarshal(data, &part); err != nil {
+	if err := json.Unmarshal(data, &part); err != nil {
 		return fmt.Errorf("the frame does not come from a rollcall node: %w", err)
 	}
 	if int64(len(l.incoming.parts)+len(part.Text)) > l.client.MaxAnswer {
