@@ -40,7 +40,7 @@ type Phase struct {
 
 	// Incident is the dismissed incident that a shortage continues. It is 0 after a quiet stop.
 	Incident uint64 `json:"incident,omitempty"`
-	// Declared says that the subject had an expectation at the dismissal.
+	// Declared says that the subject had an expectation at the dismissal, or has got one after a quiet stop.
 	Declared bool `json:"declared,omitempty"`
 	// NeedsServer says that no instance without an address ends the shortage.
 	NeedsServer bool `json:"needs_server,omitempty"`
@@ -58,6 +58,7 @@ type departure uint8
 const (
 	noDeparture departure = iota
 	departedByStop
+	departedByFinish
 	departedForGood
 )
 
@@ -78,9 +79,12 @@ func (s *subject) noteDeparture(t *transition) {
 		return
 	}
 
+	s.departure = noDeparture // the last instance decides, and only its change has details
 	switch d := &c.Details; {
 	case c.retires():
 		s.departure = departedForGood
+	case c.succeeds():
+		s.departure = departedByFinish
 	case d.Exit != "":
 	case t.before.isServer(), d.Parent == "", d.FromCatalog:
 		s.departure = departedByStop
@@ -147,6 +151,10 @@ func (s *subject) followPhase() (next int64) {
 
 	switch p := s.phase(); p.Kind {
 	case PhaseShort, PhaseOutage:
+		if departure == departedByFinish && !s.isExpected() && !p.NeedsServer { // however short the run was
+			s.endPhase(s.wallNow())
+			return never
+		}
 		return s.followShortagePhase(p)
 
 	case PhaseRetired:
@@ -207,6 +215,11 @@ func (s *subject) followShortagePhase(p Phase) (next int64) {
 		return never
 	}
 
+	if s.isExpected() && p.Incident == 0 && !p.Declared { // deleting the expectation will retire it
+		p.Declared = true
+		s.replacePhase(p)
+	}
+
 	next, awaited := s.isAwaited(&p)
 	if !awaited {
 		log := s.phaseLog()
@@ -219,7 +232,8 @@ func (s *subject) followShortagePhase(p Phase) (next int64) {
 		if graceEnd := s.engine.clockAt(p.From) + s.outageGraceMS(); s.isBefore(graceEnd) {
 			return min(next, graceEnd)
 		}
-		s.confirmOutage()
+		p.Kind = PhaseOutage
+		s.replacePhase(p)
 	}
 	return next
 }
@@ -257,7 +271,7 @@ func (s *subject) isAwaited(p *Phase) (next int64, awaited bool) {
 	case p.Instance != "":
 		shared := e.phases.current(key{s.ns, wire.SubjectInstance, p.Instance})
 		return never, shared.isShortage()
-	case p.Incident == 0:
+	case p.Incident == 0 && !p.Declared:
 		end := e.clockAt(p.From) + quietStopMS
 		return end, s.isBefore(end)
 	}

@@ -211,10 +211,8 @@ func (s *subject) endPhase(at wire.Time) {
 	}
 }
 
-// confirmOutage makes an outage of the present phase, whose grace period is over.
-func (s *subject) confirmOutage() {
-	p := s.phase()
-	p.Kind = PhaseOutage
+// replacePhase changes the present phase.
+func (s *subject) replacePhase(p Phase) {
 	s.engine.writeLog(s.phaseLog().withoutCurrent().with(p))
 }
 

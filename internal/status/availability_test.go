@@ -61,10 +61,17 @@ func TestEveryRangeHasTheSameOutages(t *testing.T) {
 			"serve a web; 60s; fail a; 100s; serve a web; 25s; dismiss; 55s", "1-2", "1 of 4", "up since 3",
 		},
 
-		"a start is no outage":        {"start a web; 20s; serve a web; 40s", "", "0 of 1", "up since 0"},
-		"nor is a brief restart":      {"serve a web; 1m; fail a; 20s; serve a web; 100s", "", "0 of 3", "up since 1"},
-		"nor is a lost spare":         {"serve a web; serve b web; 1m; fail a; 4m", "", "0 of 5", "degraded since 1"},
-		"nor the time between runs":   {"batch a web; 1m; leave a; 4m", "", "0 of 5", "stopped since 1"},
+		"a start is no outage":      {"start a web; 20s; serve a web; 40s", "", "0 of 1", "up since 0"},
+		"nor is a brief restart":    {"serve a web; 1m; fail a; 20s; serve a web; 100s", "", "0 of 3", "up since 1"},
+		"nor is a lost spare":       {"serve a web; serve b web; 1m; fail a; 4m", "", "0 of 5", "degraded since 1"},
+		"nor the time between runs": {"batch a web; 1m; leave a; 4m", "", "0 of 5", "stopped since 1"},
+		"a fleet counts from its declaration": {
+			"device a web; device b web; 1m; min 2; 5m; fail a; 4m; device a web; 1m", "6-10", "4 of 10", "up since 10",
+		},
+		"a short run ends a stop": {"work a web; 1m; leave a; 4m; batch a web; leave a; 5m", "1-5", "4 of 10", "stopped since 5"},
+		"a deleted expectation retires a stopped worker": {
+			"work a web; 1m; leave a; 2m; min 1; 2m; min none; 5m", "1-5", "4 of 5, 5 excused", "stopped since 1",
+		},
 		"nor an empty room":           {"work hub; join a web hub; 1m; leave a; 4m", "", "0 of 5", "stopped since 1"},
 		"the stop of a worker is one": {"work a web; 1m; leave a; 4m; work a web; 5m", "1-5", "4 of 10", "up since 5"},
 		"a clean stop is one":         {"serve a web; 1m; leave a; 4m; serve a web; 5m", "1-5", "4 of 10", "up since 5"},
@@ -107,12 +114,24 @@ func TestEveryRangeHasTheSameOutages(t *testing.T) {
 	}
 }
 
+func TestBatchWorkThatFinishesTogetherHasNoOutage(t *testing.T) {
+	w := newWorld(t)
+	w.play("batch a web; batch b web; batch c web; 1m")
+	w.apply(w.command("leave", "a", "", ""), w.command("leave", "b", "", ""), w.command("leave", "c", "", ""))
+	w.play("1s; 4m")
+
+	if got := w.history("service web"); got.Count != 0 {
+		t.Errorf("got the outages %+v, want none", got.Outages)
+	}
+}
+
 func TestDismissedOutagesOfOtherKinds(t *testing.T) {
 	for _, c := range []struct{ script, about, want string }{
 		{"boot db1; 1m; expire agent:db1; 2m; dismiss; 5m", "machine DB1", "1-3"},
 		{"boot db1; expect machine db1; 1m; expire agent:db1; 2m; dismiss; 5m; boot db1; 1m", "machine DB1", "1-8"},
 		{"device door; expect instance door; 1m; expire door; 2m; dismiss; 5m; device door; 1m", "device door", "1-8"},
 		{"serve a web; expect instance a; 1m; fail a; 2m; dismiss; 5m; serve b web; 1m", "service web", "1-8"},
+		{"beat a web; 1m; fail a; 2m", "instance a", "1-"},
 		{"ping backup; 1m; fail backup; 2m; dismiss; 5m", "job backup", "1-"},
 		{"ping backup; 1m; fail backup; 2m; dismiss; 5m; pause backup; 5m", "job backup", "1-8"},
 		{"ping backup; 1m; fail backup; 2m; dismiss; 5m; retire backup; 5m", "job backup", "1-8"},

@@ -114,7 +114,7 @@ func TestFollowerAgreesWithANewOneAndSnapshotsNeverChange(t *testing.T) {
 // randomStep returns a step of a world that changes a thing of any kind.
 func randomStep(rng *rand.Rand) string {
 	steps := strings.Split(`serve s# web;serve s# db m#;start s# web;beat s# web;work w#;work j# cron;boot m#;ping j# cron;ping j#;`+
-		`pause j#;resume j#;retire j#;expect job j#;expect machine m#;expect instance s#;expect service web;`+
+		`pause j#;resume j#;retire j#;expect job j#;expect machine m#;expect instance s#;expect service web;expect service valves;rest valves;`+
 		`device d# valves;tab t# ann;join r# lobby t#;lock x h#;silence web;dismiss;1s;20s;10m;`+
 		`leave @;leave @;fail @;fail @;expire @;expire @;drain @;critical @;hold @`, ";")
 	ids := strings.Fields("s# s# w# j# agent:m# d# t# r#")

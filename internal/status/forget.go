@@ -78,7 +78,10 @@ func (n *roster) forgetService(s *service) {
 		s.deaths = slices.DeleteFunc(slices.Clone(s.deaths), isDropped)
 	}
 
-	if live(s.counts) == 0 && len(s.deaths) == 0 && r.hasDropped(s.lastEnded, s.now) {
+	if live(s.counts) > 0 || len(s.deaths) > 0 || s.now > r.keptSince {
+		return
+	}
+	if s.endedPinged || !r.retains(s.lastEnded) { // the end record of a pinged lease lasts for weeks
 		delete(n.services, s.name)
 		r.change(n.name).mark(key{thing.Service, s.name})
 	}

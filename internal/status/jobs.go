@@ -38,7 +38,8 @@ func (j *listedJob) thing(ns string) wire.Thing {
 	}
 }
 
-// readJob returns the job of an id. An id whose pinged lease is of another kind is listed as that.
+// readJob returns the job of an id. An id whose pinged lease is of another kind is listed as that, unless the lease has
+// left, as it does in a pause.
 func (n *roster) readJob(id string) (_ *listedJob, listed bool) {
 	k := key{thing.Job, id}
 	delete(n.ended, k)
@@ -53,7 +54,10 @@ func (n *roster) readJob(id string) (_ *listedJob, listed bool) {
 			end, _ = r.History().EndRecord(n.name, id)
 		}
 	})
-	if spec.Pinged && spec.Kind(id) != lease.Job {
+	if spec.Pinged && spec.Kind(id) != lease.Job && (lives || end.Died()) {
+		if !lives {
+			n.ended[k] = end.Epoch
+		}
 		return nil, false
 	}
 

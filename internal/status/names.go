@@ -2,7 +2,6 @@ package status
 
 import (
 	"slices"
-	"strconv"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -70,31 +69,15 @@ func (n *namespace) holderOf(id string) (k key, known bool) {
 	return k, known
 }
 
-// findFleet returns a service without instances, whose devices or machines meet its minimum. Call it for a thing without
-// a record: the evaluator keeps one for as long as a minimum is not met.
-func (n *namespace) findFleet(k key) (t wire.Thing, found bool) {
-	if k.kind != thing.Service || !n.hasMinimum(k.name) {
-		return wire.Thing{}, false
-	}
-
-	minimum := n.minimums()[k.name]
-	n.read(func(r *registry.Replica) { found = r.Presence().Count(n.name, k.name).Leases >= minimum }) // the record may be yet to come
-	if !found {
-		return wire.Thing{}, false
-	}
-
-	ref := wire.ThingRef{Kind: thing.Service, Name: k.name, State: thing.Up}
-	return wire.Thing{NS: n.name, ThingRef: ref, Reason: "it has its minimum of " + strconv.Itoa(minimum)}, true
-}
-
-// findPast returns a thing that only ended incidents know. A job that is no longer listed was retired.
+// findPast returns a thing that only ended incidents know. A job that is no longer listed was retired, and a fleet
+// without a minimum is no service.
 func (n *namespace) findPast(k key) (wire.Thing, bool) {
 	state, ended := restingStates[k.kind], n.incidents.Ended
 	if state == "" || k.kind == thing.Room || k.kind == thing.Person {
 		return wire.Thing{}, false
 	}
 
-	i := slices.IndexFunc(ended, func(in *incident.Incident) bool { return n.isAbout(in, k) })
+	i := slices.IndexFunc(ended, func(in *incident.Incident) bool { return n.isAbout(in, k) && !in.IsFleet() })
 	if i < 0 {
 		return wire.Thing{}, false
 	}

@@ -81,9 +81,6 @@ func (n *namespace) noteRecords() {
 		if n.byKey[k] != nil { // a job can have two incidents
 			continue
 		}
-		if in.Hidden && in.IsStopped() { // it is stopped or starting, as in any deploy
-			continue
-		}
 
 		t, found := n.findPlain(k)
 		if t.State == thing.Paused || in.IsCalledOff() { // the incident of a paused or retired job stays open for a moment
@@ -94,7 +91,7 @@ func (n *namespace) noteRecords() {
 		if found && n.isCounted(&t) {
 			n.counts.add(&t, -1)
 		}
-		n.note(k, withRecord(t, n.sinceShortageBegan(in)))
+		n.note(k, withRecord(t, sinceShortageBegan(n.incidents, in)))
 	}
 	n.work.Add(int64(len(records)))
 
@@ -220,10 +217,7 @@ func (n *namespace) find(k key) (wire.Thing, bool) {
 	if t := n.byKey[k]; t != nil {
 		return *t, true
 	}
-	if t, found := n.findPlain(k); found {
-		return t, true
-	}
-	return n.findFleet(k)
+	return n.findPlain(k)
 }
 
 // findPlain is find without regard to the thing's own incident.

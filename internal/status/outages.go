@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/lib/spans"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 )
@@ -83,7 +84,8 @@ type accountReader struct {
 }
 
 func (r *accountReader) readIncident(in *incident.Incident) {
-	isOwn := in.Subject.Kind == r.subject.Kind && isNamed(in, r.key)
+	isPinged := r.key.kind == thing.Instance && in.Subject.Kind == wire.SubjectJob && in.Addressed
+	isOwn := (in.Subject.Kind == r.subject.Kind || isPinged) && isNamed(in, r.key)
 	isOfInstance := r.key.kind == thing.Service && in.Service == r.key.name && in.StandsInForService()
 	if !isOwn && !isOfInstance {
 		return
@@ -95,7 +97,7 @@ func (r *accountReader) readIncident(in *incident.Incident) {
 	}
 
 	read := in.Outages
-	if isOfInstance {
+	if !isOwn {
 		read = in.ServiceOutages
 	}
 
@@ -206,12 +208,12 @@ func wireEnd(s spans.Span) wire.Time {
 }
 
 // sinceShortageBegan dates a hidden record from the beginning of the shortage that it continues after a dismissal.
-func (n *namespace) sinceShortageBegan(in *incident.Incident) *incident.Incident {
+func sinceShortageBegan(stored *ledger.Snapshot, in *incident.Incident) *incident.Incident {
 	if !in.Hidden {
 		return in
 	}
 
-	p := n.incidents.PhasesOf(in.NS, in.Subject, in.Finding.Source).Current()
+	p := stored.PhasesOf(in.NS, in.Subject, in.Finding.Source).Current()
 	if p.Incident == 0 || p.From >= in.Since {
 		return in
 	}

@@ -72,6 +72,7 @@ func TestStatusesWithinTheHour(t *testing.T) {
 		{name: "a dismissal follows a recovery", script: "up a b; 1h; fail a; 5s; up a; 1m; fail a; dismiss all; 1s", want: "web ok 1"},
 		{name: "a critical check is dismissed", script: "up a b; 1h; critical a; dismiss all; 1s", want: "web ok 1"},
 		{name: "an expected service never had a lease", script: "expect service/api; 1m", want: "api down 0-2"},
+		{name: "a shortage is dismissed", script: "up a b; expect service/web; 1h; fail a; 1m; dismiss all; 1s", want: "web degraded 1"},
 		{name: "an expected service is short", script: "up a b; expect service/web; 1h; leave a; 1m", want: "web degraded 1-1"},
 		{name: "an expected id is part of a minimum", script: "up a b; expect service/web instance/a; 1h; fail a; 1m", want: "web degraded 1-1"},
 		{name: "an expected machine never came", script: "expect machine/db1; 1m", want: ""},

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/history"
 	"github.com/rollcall/rollcall/registry/lease"
 )
@@ -37,6 +38,10 @@ type replay struct {
 	incidents   *ledger.Snapshot
 	overflows   map[string][]*incident.Incident // open or ended, by namespace
 	forgotten   forgetting
+
+	// By service; see minimums.go.
+	minimums  map[core.Identity]minimum
+	shortages map[core.Identity]*incident.Incident
 
 	rosters map[string]*roster
 	changed []*roster          // those with unpublished changes
@@ -69,7 +74,6 @@ func newReplay(view ledger.View, earlier *replay, countsAfter uint64) *replay {
 		wall:        c.Wall,
 		offset:      c.Wall - int64(c.ClusterMS),
 		incidents:   new(ledger.Snapshot),
-		forgotten:   forgetting{mark: c.Mark, clusterMS: c.ClusterMS},
 		rosters:     map[string]*roster{},
 		awaiting:    map[place]struct{}{},
 		displaced:   map[place]struct{}{},

@@ -22,6 +22,7 @@ type roster struct {
 
 	services  map[string]*service             // without their incidents
 	incidents map[string][]*incident.Incident // by service; see compareRelevance
+	members   map[string]*int                 // by service: the devices and machines that are alive
 	rooms     map[string]struct{}             // those that are occupied
 	ended     map[key]uint64                  // the machines and jobs that only an end record knows, with its epoch
 
@@ -53,6 +54,7 @@ func newRoster(r *replay, name string) *roster {
 		stale:     map[key]struct{}{},
 		services:  map[string]*service{},
 		incidents: map[string][]*incident.Incident{},
+		members:   map[string]*int{},
 		rooms:     map[string]struct{}{},
 		ended:     map[key]uint64{},
 	}
@@ -119,10 +121,18 @@ func (n *roster) count(id string, o *history.Outline, kind lease.Kind, more int)
 		n.mark(key{suspectLease, id})
 	}
 
+	isMember := kind == lease.Device || kind == lease.Machine
+	if isMember && o.Service != "" && o.State == lease.Alive {
+		n.countMember(o.Service, more)
+	}
+
+	if name := catalog.MachineName(id); name != "" { // a lease of another kind hides the machine's end record
+		n.mark(key{thing.Machine, name})
+	}
+
 	switch {
 	case kind == lease.Machine:
 		n.hasMachines = true
-		n.mark(key{thing.Machine, catalog.MachineName(id)})
 	case kind == lease.Instance && o.Service == "":
 		count(&n.lone, o.Traits, more)
 	case o.Owned && o.Service != "":

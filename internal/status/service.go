@@ -20,11 +20,12 @@ type service struct {
 	name   string
 	counts wire.Counts
 
-	draft    bool  // no snapshot has it
-	nameable bool  // it is known to be no room; see history.Traits.Nested
-	retired  bool  // the last instance that ended was pinged, and left cleanly
-	finished bool  // the last instance that ended has said that its work is done
-	shared   int32 // so many points belong to a snapshot, too
+	draft       bool  // no snapshot has it
+	nameable    bool  // it is known to be no room; see history.Traits.Nested
+	endedPinged bool  // the last instance that ended was pinged
+	fleet       bool  // it has no instances, and counts devices or machines; see roster.declaredService
+	finished    bool  // the last instance that ended has said that its work is done
+	shared      int32 // so many points belong to a snapshot, too
 
 	first       uint64 // the revision of its first change
 	born, now   int64  // the times of its first and of its latest change
@@ -53,7 +54,7 @@ type past struct {
 	incidents []*incident.Incident // its own and those of its instances; see compareRelevance and awaitedIncident
 	open      *incident.Incident   // the gravest open one, or nil
 	wanted    []string             // some ids that are missing, critical or held
-	dismissed bool                 // it is down, but not in trouble, because its failure was dismissed or is tolerated
+	dismissed bool                 // it is short, but not in trouble: that was dismissed, is tolerated, or is within its grace
 }
 
 type death struct {
@@ -142,7 +143,7 @@ func (s *service) end(ch *history.Change, at int64) {
 	s.needPast()
 	s.lastEnded = ch.Before.Epoch
 	s.finished = false // see roster.readExit
-	s.retired = ch.Before.Pinged && !ch.Died
+	s.endedPinged = ch.Before.Pinged
 	if ch.Died {
 		s.deaths = append(s.deaths, death{at: s.now, epoch: ch.Before.Epoch})
 		s.lastDeath = lastDeath{id: strings.Clone(ch.ID), epoch: ch.Before.Epoch, revision: ch.Revision}

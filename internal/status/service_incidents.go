@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/core"
 	"github.com/rollcall/rollcall/registry/lease"
 )
 
@@ -16,15 +17,17 @@ import (
 func (n *roster) showService(name string) (_ *service, listed bool) {
 	s, incidents := n.services[name], n.incidents[name]
 	hasOpen := len(incidents) > 0 && incidents[0].IsOpen()
+	shortage := n.replay.shortages[core.Identity{NS: n.name, ID: name}]
 
+	if s == nil {
+		s = n.declaredService(name, hasOpen || shortage != nil)
+	}
 	switch {
 	case s == nil && !hasOpen:
 		return nil, false
 	case s == nil: // nothing else is known of it
 		s = &service{name: name, born: int64(incidents[0].Since)}
-	}
-
-	if s.draft && live(s.counts) == 0 {
+	case s.draft && live(s.counts) == 0:
 		n.readExit(s)
 	}
 	s.draft = false
@@ -32,13 +35,18 @@ func (n *roster) showService(name string) (_ *service, listed bool) {
 	if n.awaitsIncident(s) && !hasOpen {
 		incidents = slices.Concat([]*incident.Incident{s.awaitedIncident()}, incidents)
 	}
-	if len(incidents) == 0 && !s.inTrouble() && !s.hasDiedOut() {
-		return s, !s.retired || live(s.counts) > 0
+	isCalm := shortage == nil && !s.inTrouble() && !s.hasDiedOut()
+	if isCalm && len(incidents) == 0 {
+		return s, true
 	}
 
 	shown := s.with(incidents, n.replay.wall)
+	if shortage != nil && !shown.inTrouble() {
+		shown.noteShortage(sinceShortageBegan(n.replay.incidents, shortage))
+	}
+
 	n.replay.work += (len(incidents) + len(shown.ailing)) / cheapPerThing
-	return shown, !s.retired || live(s.counts) > 0 || shown.inTrouble()
+	return shown, true
 }
 
 // readExit notes in a draft without instances whether the last one has finished its work.

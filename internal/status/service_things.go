@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 )
@@ -21,8 +22,6 @@ func (s *service) thing(ns string) wire.Thing {
 	}
 
 	switch {
-	case s.past != nil && s.dismissed:
-		t.State = thing.Down
 	case s.status == wire.StatusDown:
 		t.State, t.Severity = thing.Down, wire.SeverityWarning
 	case s.status == wire.StatusDegraded:
@@ -35,6 +34,16 @@ func (s *service) thing(ns string) wire.Thing {
 		t.State = thing.Draining
 	default:
 		t.State = thing.Stopped
+	}
+
+	if s.past != nil && s.dismissed {
+		t.Severity = ""
+		if s.wasDismissed() {
+			t.Reason += "; its incident was dismissed"
+		}
+	}
+	if s.fleet {
+		t.Reason = describeFleet(s.name, c.Alive)
 	}
 
 	if s.past != nil && s.open != nil && s.open.Subject.Kind != wire.SubjectService { // a declared instance has its own incident
@@ -74,6 +83,13 @@ func (n *namespace) countResting() (resting int) {
 		}
 	}
 	return resting
+}
+
+func describeFleet(service string, alive int) string {
+	if service == catalog.AgentService {
+		return thing.Count(alive, thing.Machine) + " up"
+	}
+	return thing.Count(alive, thing.Device) + " online"
 }
 
 // describeCounts returns words such as "2 of 3 instances healthy, 1 draining".

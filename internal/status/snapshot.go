@@ -125,8 +125,7 @@ func expectationsIn(list []wire.Expectation, ns string) []wire.Expectation {
 	return list[from:to]
 }
 
-// recordsByNamespace returns the open incidents, the gravest first. After them come the records of subjects that are
-// short without an incident, because that is within their grace, tolerated or dismissed.
+// recordsByNamespace returns the open incidents, the gravest first. After them come the hidden shortages.
 func (s *Snapshot) recordsByNamespace() map[string][]*incident.Incident {
 	stored, records := s.incidents, map[string][]*incident.Incident{}
 	for _, in := range stored.Open {
@@ -134,8 +133,7 @@ func (s *Snapshot) recordsByNamespace() map[string][]*incident.Incident {
 	}
 
 	for _, in := range stored.Records {
-		isShort := in.Hidden && in.LacksInstances()
-		if isShort && in.Subject.Kind != wire.SubjectJob && !in.IsAboutRequests() {
+		if isHiddenShortage(in) {
 			records[in.NS] = append(records[in.NS], in)
 		}
 	}

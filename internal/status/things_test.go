@@ -71,7 +71,9 @@ func TestKindsAndStates(t *testing.T) {
 
 		{"beat a web", "service web up"},
 		{"beat a", "instance a up"},
-		{"beat a web; leave a", ""},
+		{"beat a web; leave a", "service web stopped"},
+		{"beat a web; pause a", "service web stopped, job a paused"},
+		{"beat a web; leave a; 25h", ""},
 
 		{"ping backup cron", "job backup ok"},
 		{"ping backup cron; 11s; expire backup", "job backup late!"},
@@ -91,6 +93,9 @@ func TestKindsAndStates(t *testing.T) {
 		{"lock orders/1 a; lock orders/1 b; 11s; kill orders/1 a", "lock orders/1 recovering!"},
 
 		{"device valve valves", "device valve online"},
+		{"device a valves; device b valves; expect service valves; 1m", "service valves up, device a online, device b online"},
+		{"device a valves; expect service valves; 1m; dismiss", "service valves degraded, device a online"},
+		{"boot a; boot b; expect service rollcall-agent; 1m", "machine a up, machine b up, service rollcall-agent up"},
 		{"device valve valves; expire valve; 48h", "device valve offline"},
 		{"device valve valves; expect instance valve; expire valve", "device valve offline!"},
 		{"device valve valves; leave valve; expect instance valve; 1m", "device valve offline!"},

@@ -192,7 +192,10 @@ func (c *checker) checkAgreement(s *ledger.Snapshot) {
 			return in.Service == row.Service && in.Outcome == wire.OutcomeDismissed && in.EndedAt >= row.StatusSince
 		})
 		staysDown := wasDismissed && row.Status == wire.StatusDown && row.Counts.Alive == 0
-		if troubled := row.Status == wire.StatusDown || row.Status == wire.StatusDegraded; troubled != has(false) && !staysDown {
+		isShort := slices.ContainsFunc(s.Records, func(in *incident.Incident) bool {
+			return in.Hidden && in.LacksInstances() && !in.IsStopped() && in.Subject == wire.Subject{Kind: wire.SubjectService, Name: row.Service}
+		})
+		if troubled := row.Status == wire.StatusDown || row.Status == wire.StatusDegraded; troubled != (has(false) || isShort) && !staysDown {
 			c.fail(about, "the overview says %s, but an open incident: %v", row.Status, has(false))
 		}
 		if want := row.Status == wire.StatusDown && has(true); down[row.Service] != want {
