@@ -4,7 +4,7 @@ import { numberIds, register, registerAndFail } from './clients.js';
 import { openTab } from './fixture.js';
 import { eventually, runCommand, startCluster, startDev } from './nodes.js';
 
-test('owners are listed in pages, and a declared device degrades its service', async (t) => {
+test('owners are listed in pages, and only a declared device is in trouble', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
   await tab.visit('#/owners', /^No people$/);
@@ -22,8 +22,8 @@ test('owners are listed in pages, and a declared device degrades its service', a
   await tab.page.keyboard.press('Enter');
   await tab.expectText('main', 'No person matches');
   await eventually(async () => {
-    const { health: { status, counts, down_ms: downMs } } = await node.request('GET', '/v1/availability?service=valve');
-    assert.deepEqual([status, counts.alive, counts.missing, downMs], ['degraded', 51, 1, 0]);
+    const { things: [troubled, ...others] } = await node.request('GET', '/v1/things?trouble=true');
+    assert.deepEqual([troubled?.kind, troubled?.name, troubled?.state, others], ['device', 'valve-x', 'offline', []]);
   });
 });
 
