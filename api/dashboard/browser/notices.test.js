@@ -97,7 +97,7 @@ test('a service with a notice has not recovered', async (t) => {
   await tab.expectText('main', /web has recovered\..* 1 recovered .* recovered at/);
 
   await startWarningMachine(t, node);
-  await tab.expectText('.service', /^web 2 up, after 1 death .* The check of web@nas warns/);
+  await tab.expectText('.service', /^web 2 up, after 1 death; unavailable for .* The check of web@nas warns/);
   await expectCalm(tab);
 });
 
