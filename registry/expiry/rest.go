@@ -8,8 +8,6 @@ const RestEvery = 100 * time.Millisecond
 const (
 	// noticeMS is how long before its expiry a lease is checked once more, which ends any rest in time.
 	noticeMS = LeaseTime(RestEvery/time.Millisecond) + 2*wheelMS
-	// maxRestingLeases keeps the work of one tick short.
-	maxRestingLeases = 20_000
 
 	// A tick that is late by waryAfter prevents rests for waryFor, so that a starved process measures its pauses closely.
 	waryAfter = 50 * time.Millisecond
@@ -20,7 +18,7 @@ const (
 // decisions of that tick. If it returns true, the next Tick may take that long without being late.
 // needsEntry reports whether the state machine has work at a time.
 func (t *Tracker) Rest(mono time.Duration, needsEntry func(mono time.Duration) bool) bool {
-	if mono < t.clock.waryUntil || t.wheel.Len()+t.locks.Len() > maxRestingLeases {
+	if mono < t.clock.waryUntil || t.behind {
 		return false
 	}
 	if t.role.serving && t.leaderHasWork(mono, needsEntry) {

@@ -41,6 +41,31 @@ func TestRestDelaysNoExpiry(t *testing.T) {
 	}
 }
 
+func TestManyLeasesRestUntilATickLeavesWork(t *testing.T) {
+	const ttl = 20 * time.Second
+	c := testbed.NewTickingBench(t)
+	testbed.Populate(t, c.R, 4*expiry.TickWork, uint32(ttl/ms))
+	c.At.Index = c.R.Index()
+
+	rests, others := 0, 0
+	for c.Mono < ttl-150*ms { // no lease is about to expire
+		before := c.Mono
+		tickOrRest(c)
+		if c.Mono-before == expiry.RestEvery {
+			rests++
+		} else {
+			others++
+		}
+	}
+	if rests < 190 || others == 0 {
+		t.Errorf("got %d rests and %d other ticks, want at least 190 rests, and ticks while the wheel moves its leases", rests, others)
+	}
+
+	for tickOrRest(c) == nil && c.Mono < time.Minute {
+	}
+	checkBetween(c, c.Mono, ttl+100*ms, slack)
+}
+
 func TestRenewedLeasesDoNotEndARest(t *testing.T) {
 	c := testbed.NewTickingBench(t)
 	var epochs []uint64

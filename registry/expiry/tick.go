@@ -20,17 +20,23 @@ func (t *Tracker) Tick(mono time.Duration) (stall time.Duration) {
 	}
 
 	t.scheduleOverduePings()
-	for _, w := range [...]*wheel.Wheel{t.locks, t.wheel} {
-		w.Advance(int64(t.now()/wheelMS), tickWork)
-		for range tickWork {
-			slot, ok := w.Fired()
-			if !ok {
-				break
-			}
-			t.handleFired(slot)
-		}
-	}
+	locksDone := t.turn(t.locks)
+	othersDone := t.turn(t.wheel)
+	t.behind = !locksDone || !othersDone
 	return stall
+}
+
+// turn moves a wheel to the present, and handles the leases that fired. It returns false if work may be left.
+func (t *Tracker) turn(w *wheel.Wheel) (done bool) {
+	arrived := w.Advance(int64(t.now()/wheelMS), tickWork)
+	for range tickWork {
+		slot, ok := w.Fired()
+		if !ok {
+			return arrived
+		}
+		t.handleFired(slot)
+	}
+	return false
 }
 
 // handleFired handles a lease that fired. If its time has not come, it is scheduled again.

@@ -74,6 +74,7 @@ type Tracker struct {
 
 	lastEntry LeaseTime // when the entry that set the cluster time was applied
 	busyUntil LeaseTime // a check is scheduled shortly before this time, so Rest returns false until then
+	behind    bool      // the last Tick has reached tickWork, so Rest returns false
 }
 
 // Contenders counts the holders and waiters of locks.
