@@ -54,7 +54,9 @@ func (n *roster) readJob(id string) (_ *listedJob, listed bool) {
 			end, _ = r.History().EndRecord(n.name, id)
 		}
 	})
-	if spec.Pinged && spec.Kind(id) != lease.Job && (lives || end.Died()) {
+
+	isOtherKind := spec.Pinged && spec.Kind(id) != lease.Job
+	if isOtherKind && (lives || end.Died()) {
 		if !lives {
 			n.ended[k] = end.Epoch
 		}
