@@ -13,9 +13,7 @@ const (
 	Visits         = visits
 )
 
-var (
-	AppendEvent = appendEvent
-)
+var AppendEvent = appendEvent
 
 type EventRecord = eventRecord
 

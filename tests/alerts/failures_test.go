@@ -110,9 +110,14 @@ func loseMajority(t *testing.T, m *monitor, c *cluster) {
 	m.checkQuiet(t, c)
 }
 
-// serveClients lets a service die and other clients work, and checks every query against that.
+// serveClients lets a job fail, a service die and other clients work, and checks every query against that.
 func serveClients(t *testing.T, m *monitor, c *cluster) {
 	m.awaitData(t, fmt.Sprintf(`job:rollcall_dead_letters:max{job=%q} == 0`, c.job))
+	c.run(t, "ping", "backup", "--failed")
+	m.await(t, c, "firing RollcallJobOrMachineDown")
+	c.run(t, "ping", "backup")
+	m.await(t, c, "resolved RollcallJobOrMachineDown")
+
 	c.run(t, "register", "web-1", "--service", "web", "--ttl", "1h")
 	m.awaitData(t, fmt.Sprintf(`rollcall_service_alive{job=%q} == 1`, c.job))
 	c.run(t, "register", "web-1", "--service", "web", "--ttl", "1s")
