@@ -38,7 +38,7 @@ catalog-feed          x     x      .         x     x     x      x      .      . 
 consul-server         x     x      .         x     x     x      x      .      .            .
 consul-agent          x     x      .         x     x     x      x      .      .            .
 
-metrics-alive         x     x      .         .     x     .      .      .      .            .
+metrics-alive         x     x      .         x     x     .      .      .      .            .
 overview-alive        x     x      .         x     x     .      .      .      .            .
 overview-death        x     x      .         x     x     .      .      .      .            .
 alert-minimum         x     x      .         x     x     x      x      .      .            .
