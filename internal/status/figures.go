@@ -35,7 +35,7 @@ type ServiceOutline struct {
 	QuietFor  time.Duration // since its last change
 }
 
-// Services yields the listed services that are known to be no rooms.
+// Services yields the listed services that cannot be rooms.
 func (s *Snapshot) Services() iter.Seq[ServiceOutline] {
 	return func(yield func(ServiceOutline) bool) {
 		for _, c := range s.listed {
@@ -77,7 +77,7 @@ func (s *Snapshot) FiguresOf(ns, name string) ServiceFigures {
 	return f
 }
 
-// isNameable reports whether a shown service is known to be no room. One whose only instances are children may be one.
+// isNameable reports whether the metrics may name a shown service. A service whose only instances are children may be a room.
 func (s *service) isNameable() bool {
 	if s.nameable || s.past == nil || s.open == nil {
 		return s.nameable

@@ -40,7 +40,8 @@ func (g *oracle) checkEnds(n *node) {
 		g.w.report.DroppedEnds++
 		died := l.cause == lease.CauseExpired || l.cause == lease.CauseEvicted
 		hasOwnShare := l.spec.Service != "" && l.spec.Owner == "" && !l.spec.IsNested()
-		if died && hasOwnShare && l.limit == 0 && last[l.id] == l.epoch {
+		isLatestPlainLease := l.limit == 0 && last[l.id] == l.epoch
+		if died && hasOwnShare && isLatestPlainLease {
 			lost = l
 		}
 	}

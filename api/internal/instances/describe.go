@@ -20,11 +20,19 @@ func Describe(r *registry.Replica, mono time.Duration, ns, id string, sinceMS in
 	c, ended := r.History().EndRecord(ns, id)
 	switch {
 	case lives:
-		in.Service, in.State, in.Epoch, in.TTLMS = l.Spec.Service, status.LiveState(&l).String(), l.Epoch, int64(l.TTL)
-		in.HeldReason, in.Check, in.Children = l.HeldReason, render.Check(&l.Spec), r.Leases().ChildCount(&l)
+		in.Service = l.Spec.Service
+		in.State = status.LiveState(&l).String()
+		in.Epoch = l.Epoch
+		in.TTLMS = int64(l.TTL)
+		in.HeldReason = l.HeldReason
+		in.Check = render.Check(&l.Spec)
+		in.Children = r.Leases().ChildCount(&l)
 		setSpec(&in, &l.Spec)
 	case ended:
-		in.Service, in.State, in.Epoch, in.TTLMS = c.Service, status.EndState(&c), c.Epoch, int64(c.TTL)
+		in.Service = c.Service
+		in.State = status.EndState(&c)
+		in.Epoch = c.Epoch
+		in.TTLMS = int64(c.TTL)
 		if c.Cause == lease.CauseReplaced { // the end record of its successor is gone
 			in.State = status.Left.String()
 		}

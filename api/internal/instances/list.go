@@ -103,8 +103,11 @@ func (q *Query) listsUnderParent(b *query.Brief, state status.InstanceState) boo
 	if b.Parent.State == 0 || q.Keep != nil && q.Service == nil { // Keep may have left out the parent
 		return false
 	}
+
 	parent := status.InstanceStateOf(b.Parent)
-	return q.lists(parent) && (state == status.Alive || state == status.Held || state == status.Left || b.WithParent && state == parent)
+	needsNoAttention := state == status.Alive || state == status.Held || state == status.Left
+	endedWithParent := b.WithParent && state == parent
+	return q.lists(parent) && (needsNoAttention || endedWithParent)
 }
 
 func describePage(s *scan.Scan, q *Query, page []entry, list *wire.Instances) {

@@ -13,7 +13,9 @@ func CompareNatural(a, b string) int {
 		i++
 	}
 	da, db := countDigits(a[i:]), countDigits(b[i:])
-	if da != db && (da > 0 && db > 0 || i > 0 && isDigit(a[i-1])) {
+	bothHaveDigits := da > 0 && db > 0
+	continuesNumber := i > 0 && isDigit(a[i-1])
+	if da != db && (bothHaveDigits || continuesNumber) {
 		return cmp.Compare(da, db)
 	}
 	if i == len(a) || i == len(b) {

@@ -244,8 +244,14 @@ func (f *finder) render(h *hit) wire.Match {
 	m := wire.Match{Kind: kindNames[h.kind], Text: h.text, Exact: h.grade <= exact, NS: h.lease.NS, LockName: h.lockName}
 	if b := &h.lease; b.ID != "" {
 		b.Spec(&f.spec)
-		m.ID, m.Service, m.State, m.Address, m.Port = b.ID, b.Service, status.InstanceStateOf(b.Standing).String(), f.spec.Address, int(b.Port)
-		m.Pinged, m.Machine, m.LockName = f.spec.Pinged, catalog.MachineName(b.ID), status.LockNameIn(b.ID, &f.spec)
+		m.ID = b.ID
+		m.Service = b.Service
+		m.State = status.InstanceStateOf(b.Standing).String()
+		m.Address = f.spec.Address
+		m.Port = int(b.Port)
+		m.Pinged = f.spec.Pinged
+		m.Machine = catalog.MachineName(b.ID)
+		m.LockName = status.LockNameIn(b.ID, &f.spec)
 	}
 	return m
 }

@@ -1,5 +1,5 @@
 // Package status is rollcall status. It summarizes, lists and describes things in the words of the cluster's
-// inventory, and has no opinion of its own about their states.
+// list of things, and has no opinion of its own about their states.
 package status
 
 import (

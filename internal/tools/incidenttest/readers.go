@@ -193,7 +193,10 @@ func (c *checker) checkAgreement(s *ledger.Snapshot) {
 		})
 		staysDown := wasDismissed && row.Status == wire.StatusDown && row.Counts.Alive == 0
 		isShort := slices.ContainsFunc(s.Records, func(in *incident.Incident) bool {
-			return in.Hidden && in.LacksInstances() && !in.IsStopped() && in.Subject == wire.Subject{Kind: wire.SubjectService, Name: row.Service}
+			if in.Subject != (wire.Subject{Kind: wire.SubjectService, Name: row.Service}) {
+				return false
+			}
+			return in.Hidden && in.LacksInstances() && !in.IsStopped()
 		})
 		if troubled := row.Status == wire.StatusDown || row.Status == wire.StatusDegraded; troubled != (has(false) || isShort) && !staysDown {
 			c.fail(about, "the overview says %s, but an open incident: %v", row.Status, has(false))
