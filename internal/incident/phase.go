@@ -30,6 +30,8 @@ const (
 	PhaseOutage  PhaseKind = "outage"  // an outage without an open incident
 	PhaseRetired PhaseKind = "retired" // nobody expects the subject to run
 	PhaseMinZero PhaseKind = "min_0"   // the service is declared with a minimum of 0
+
+	PhaseUnwatched PhaseKind = "unwatched" // no agent reports on the watched service
 )
 
 // Phase is a time in which a subject was down without an open incident, or did not have to run.

@@ -134,6 +134,8 @@ func (r *accountReader) readPhases(log *incident.PhaseLog) {
 			r.firstSeen = min(r.firstSeen, span.From)
 		case incident.PhaseRetired:
 			r.excused = append(r.excused, span)
+		case incident.PhaseUnwatched:
+			r.unknown = append(r.unknown, span)
 		case incident.PhaseMinZero:
 			r.minZero = append(r.minZero, span)
 		}

@@ -55,6 +55,16 @@ func Validate(p *catalog.Probe) error {
 	return nil
 }
 
+// Host returns the name or address that a network check goes to. It returns false for any other check.
+func Host(p *catalog.Probe) (host string, isNetwork bool) {
+	if p == nil {
+		return "", false
+	}
+
+	host, err := targetHost(p)
+	return host, err == nil
+}
+
 func targetHost(p *catalog.Probe) (string, error) {
 	target := cmp.Or(p.HTTP, p.TCP, p.GRPC)
 	if target == "" || target != p.HTTP+p.TCP+p.GRPC {

@@ -222,7 +222,7 @@ func findServices(root *yaml.Node) (services []Service, skipped []*yaml.Node, er
 // The keys whose values are not text, without case and underscores.
 var (
 	numberKeys = []string{"port", "passing", "warning", "successbeforepassing", "failuresbeforewarning", "failuresbeforecritical", "outputmaxsize", "tlswarndays"}
-	switchKeys = []string{"enabletagoverride", "tlsskipverify", "disableredirects", "tcpusetls", "grpcusetls", "default"}
+	switchKeys = []string{"enabletagoverride", "tlsskipverify", "disableredirects", "tcpusetls", "grpcusetls", "default", "watched"}
 )
 
 // typeScalars gives each scalar the type that its key wants, instead of the one that YAML guesses:
