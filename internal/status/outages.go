@@ -26,23 +26,41 @@ var subjectKinds = map[string]string{
 	thing.Device:   wire.SubjectInstance,
 }
 
-// account says how each moment of a range counts for a thing. Its lists are merged, and do not overlap each other.
-// The rest of the range is available time.
+// account says how each moment of a range counts for a thing. Its lists are merged, and only silenced overlaps
+// another. The rest of the range is available time.
 type account struct {
 	outages []spans.Span // whole: one may begin before the range, and end with incident.Ongoing
 	excused []spans.Span // it was retired, or declared with a minimum of 0
 	unknown []spans.Span // outages may be missing
+
+	// silenced has the parts of outages that were planned maintenance. They count neither way.
+	silenced []spans.Span
 
 	// firstSeen is the earliest time at which the records show the thing, or incident.Ongoing.
 	firstSeen int64
 }
 
 // downIn returns the unavailable part of a period within the range.
-func (a *account) downIn(from, to int64) int64 { return spans.Length(a.outages, from, to) }
+func (a *account) downIn(from, to int64) int64 {
+	return spans.Length(a.outages, from, to) - a.silencedIn(from, to)
+}
+
+// silencedIn returns the part of such a period that was planned maintenance.
+func (a *account) silencedIn(from, to int64) int64 { return spans.Length(a.silenced, from, to) }
+
+// unplanned returns the outages without their silenced parts.
+func (a *account) unplanned() []spans.Span { return spans.Subtract(a.outages, a.silenced) }
 
 // observedIn returns the part of such a period that counts, as available or not.
 func (a *account) observedIn(from, to int64) int64 {
-	return max(0, to-from) - spans.Length(a.excused, from, to) - spans.Length(a.unknown, from, to)
+	uncounted := spans.Length(a.excused, from, to) + spans.Length(a.unknown, from, to) + a.silencedIn(from, to)
+	return max(0, to-from) - uncounted
+}
+
+// countsFrom returns when the time of a thing begins to count, or incident.Ongoing if nothing shows the thing.
+// ownDate is the earliest date of its leases or its declaration, or 0.
+func (s *Snapshot) countsFrom(_ string, _ key, a *account, ownDate int64) int64 {
+	return min(a.firstSeen, cmp.Or(ownDate, incident.Ongoing))
 }
 
 // accountOf is the one source of outages and of availability, for any thing and any range. The lists must have all
