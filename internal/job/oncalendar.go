@@ -13,6 +13,8 @@ import (
 	"unicode"
 
 	cron "github.com/netresearch/go-cron"
+
+	"github.com/rollcall/rollcall/internal/lib/localzone"
 )
 
 // shorthands has the words that stand for a whole calendar event in systemd.time(7).
@@ -95,7 +97,7 @@ func parseOnCalendar(fields []string, zone *time.Location) (_ *schedule, err err
 	}
 	clock.Hour, clock.Minute = read("hour", cmp.Or(hour, "0"), 0, 23, false), read("minute", cmp.Or(minute, "0"), 0, 59, false)
 	if name != "" {
-		if zone, _ = parseZone(name); zone == nil {
+		if zone, _ = localzone.Load(name); zone == nil {
 			refuse("time zone", name, "a name such as Europe/Berlin or UTC")
 		}
 	}

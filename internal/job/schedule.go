@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	_ "time/tzdata" // for machines and images without zone files
-	"unicode"
 
 	cron "github.com/netresearch/go-cron"
 
@@ -26,8 +24,6 @@ const (
 )
 
 const wantSchedule = "want the five time fields of a crontab, such as 30 2 * * 1-5, a word such as @daily, or a systemd calendar event, such as Mon..Fri 02:30"
-
-var errNotZone = errors.New("want the name of a time zone, such as Europe/Berlin or UTC")
 
 // useTTL ends an error with advice that applies only to jobs.
 const useTTL = "; for an interval, use ttl"
@@ -50,18 +46,10 @@ type schedule struct {
 	avoidsRepeated bool // and is not expected then either
 }
 
-func parseZone(name string) (*time.Location, error) {
-	zone, err := time.LoadLocation(name)
-	if err != nil || name == "Local" || name != "" && !unicode.IsUpper(rune(name[0])) { // these differ between nodes
-		return nil, errNotZone
-	}
-	return zone, nil
-}
-
 // loadZone returns the zone with a name, or nil. It also takes a POSIX rule, by which a machine describes a zone whose
 // name it does not know.
 func loadZone(name string) *time.Location {
-	if zone, err := parseZone(name); err == nil {
+	if zone, err := localzone.Load(name); err == nil {
 		return zone
 	}
 	return localzone.FromRule(name)

@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/localzone"
 )
 
 func mustParse(t *testing.T, text, name string) *schedule {
 	t.Helper()
-	zone, err := parseZone(name)
+	zone, err := localzone.Load(name)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/localzone"
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
@@ -53,7 +54,7 @@ func effective(declared, own wire.Timing) wire.Timing {
 
 // CheckTiming returns the field of a timing that is invalid, and why. maxTTL limits a TTL with its grace.
 func CheckTiming(t wire.Timing, maxTTL time.Duration, now time.Time) (field string, _ error) {
-	zone, err := parseZone(t.TZ)
+	zone, err := localzone.Load(t.TZ)
 	if err != nil {
 		return "tz", err
 	}

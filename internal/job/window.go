@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/localzone"
 )
 
 // CheckWindows returns the field of a recurring silence that is invalid, and why.
 func CheckWindows(s wire.Silence, now time.Time) (field string, _ error) {
 	zone := loadZone(s.TZ)
 	if zone == nil {
-		return "tz", errNotZone
+		return "tz", localzone.ErrNotZone
 	}
 	times, err := parseSchedule(s.Schedule, zone)
 	if err != nil {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -87,18 +86,19 @@ func (c Clock) parse(text string) (at time.Time, isLocal bool, _ error) {
 		return at, false, nil
 	}
 
-	zone, err := c.zone()
+	zone, err := c.Location()
 	if err != nil {
 		return at, false, err
 	}
 	if minute == "" {
-		return startOfDay(at, zone), true, nil
+		return localzone.StartOfDay(at, zone), true, nil
 	}
 	at, err = onlyTimeOf(at, zone)
 	return at, true, err
 }
 
-func (c Clock) zone() (*time.Location, error) {
+// Location returns the zone of a time that names none.
+func (c Clock) Location() (*time.Location, error) {
 	if c.Zone != nil {
 		return c.Zone, nil
 	}
@@ -114,41 +114,14 @@ func (c Clock) zone() (*time.Location, error) {
 	return nil, fmt.Errorf("TZ=%s is not a time zone: correct it, or add UTC or an offset such as +01:00 to the time", name)
 }
 
-// timesOf returns when the clocks of a zone show a reading, the earlier time first. The reading is given as if it were
-// UTC. When the clocks change, they skip some readings or show them twice.
-func timesOf(reading time.Time, zone *time.Location) (times []time.Time) {
-	for _, near := range []time.Time{reading.AddDate(0, 0, -1), reading.AddDate(0, 0, 1)} {
-		_, offset := near.In(zone).Zone()
-		at := reading.Add(-time.Duration(offset) * time.Second).In(zone)
-
-		if _, actual := at.Zone(); actual == offset && !slices.ContainsFunc(times, at.Equal) {
-			times = append(times, at)
-		}
-	}
-	return times
-}
-
 // onlyTimeOf refuses a reading that is skipped or repeated, because a guess would be off by an hour.
 func onlyTimeOf(reading time.Time, zone *time.Location) (time.Time, error) {
-	switch times := timesOf(reading, zone); len(times) {
+	switch times := localzone.TimesOf(reading, zone); len(times) {
 	case 0:
-		return time.Time{}, fmt.Errorf("the clocks skip that time, and continue at '%s'", words.Time(changeBefore(reading, zone)))
+		return time.Time{}, fmt.Errorf("the clocks skip that time, and continue at '%s'", words.Time(localzone.ChangeBefore(reading, zone)))
 	case 1:
 		return times[0], nil
 	default:
 		return time.Time{}, fmt.Errorf("the clocks show that time twice: want '%s' or '%s'", words.Time(times[0]), words.Time(times[1]))
 	}
-}
-
-func startOfDay(midnight time.Time, zone *time.Location) time.Time {
-	if times := timesOf(midnight, zone); len(times) > 0 {
-		return times[0]
-	}
-	return changeBefore(midnight, zone)
-}
-
-// changeBefore returns when the clocks made the change that skips a reading.
-func changeBefore(reading time.Time, zone *time.Location) time.Time {
-	start, _ := reading.AddDate(0, 0, 1).In(zone).ZoneBounds()
-	return start
 }
