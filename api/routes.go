@@ -208,6 +208,10 @@ func (s *Server) routeTable() []Route {
 			Query: slices.Concat(inNS, freshness, []string{params.Service, params.Since, params.Things}), handle: s.health.GetAvailability,
 		},
 		{
+			Method: http.MethodGet, Path: wire.PathAvailabilityReport, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness, params.OfReport), handle: s.health.GetAvailabilityReport,
+		},
+		{
 			Method: http.MethodGet, Path: wire.PathNamespaces, operation: access.OpReadAccess, Kind: Read,
 			Query: slices.Concat(inNS, freshness, []string{params.Since, params.Things, params.Offset, params.Limit}), handle: s.health.GetNamespaces,
 		},

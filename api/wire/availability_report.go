@@ -3,8 +3,11 @@ package wire
 // PathAvailabilityReport is the path of the availability of all services, machines and jobs.
 const PathAvailabilityReport = "/v1/availability/report"
 
-// MaxReportThings limits an AvailabilityReport. A request that selects more things is refused.
-const MaxReportThings = 50_000
+// The limits of an AvailabilityReport. A request beyond them is refused.
+const (
+	MaxReportThings = 50_000 // in the response
+	MaxReportNames  = 100    // in the request
+)
 
 // AvailabilityReport is the response to GET /v1/availability/report. It has no pages.
 type AvailabilityReport struct {
@@ -32,8 +35,8 @@ type ThingAvailability struct {
 	LongestMS int64 `json:"longest_ms"`
 
 	SilencedMS int64 `json:"silenced_ms"` // it was down during planned maintenance
-	UnknownMS  int64 `json:"unknown_ms"`  // the records cannot say whether it was available
-	ExcusedMS  int64 `json:"excused_ms"`  // it did not exist yet, was retired or paused, or had a minimum of 0
+	UnknownMS  int64 `json:"unknown_ms"`  // the records say nothing, or it did not exist yet
+	ExcusedMS  int64 `json:"excused_ms"`  // it was gone, retired or paused, or had a minimum of 0
 	ObservedMS int64 `json:"observed_ms"` // the time that counts, with DownMS
 
 	// Runs is nil except for a job whose runs are known for a part of the range.

@@ -24,7 +24,7 @@ const layers = `
 internal/tools/testenv internal/tools/flakes internal/tools/planted internal/tools/progress:
 docs api/dashboard:
 api/wire:
-internal/advice: api/wire
+internal/advice internal/availability: api/wire
 registry/expiry/internal/wheel registry/record:
 registry/internal/digest registry/internal/ordered registry/internal/slotset:
 registry/core: registry/record
@@ -78,7 +78,7 @@ api/internal/admission:
 api/internal/render: api/internal/* api/wire registry registry/watch
 api/internal/problem api/internal/backend/backendtest: api/internal/* api/wire registry registry/watch internal/tools/replicatest internal/advice
 api/internal/budget: api/internal/*
-api/internal/params api/internal/metrics: internal/job api/internal/* api/wire registry registry/watch internal/catalog
+api/internal/params api/internal/metrics: internal/availability internal/job api/internal/* api/wire registry registry/watch internal/catalog
 api/internal/ticket: api/internal/* api/wire
 api/internal/access api/internal/origin: internal/job api/internal/* api/wire registry registry/watch internal/catalog
 api/internal/conns: api/internal/* api/wire
@@ -90,7 +90,7 @@ api/internal/catalogfeed: api/wire registry registry/watch internal/catalog
 api/internal/scan: api/internal/* registry
 api/internal/instances: api/internal/* api/wire registry internal/status
 api/internal/search: api/internal/* api/wire registry internal/catalog internal/status
-api/internal/rest api/internal/discovery api/internal/stream api/internal/session api/internal/loop: internal/job internal/status api/internal/* api/wire api/dashboard docs registry registry/watch internal/incident internal/incident/*
+api/internal/rest api/internal/discovery api/internal/stream api/internal/session api/internal/loop: internal/availability internal/job internal/status api/internal/* api/wire api/dashboard docs registry registry/watch internal/incident internal/incident/*
 api: api/internal/* api/wire registry registry/watch internal/status internal/catalog internal/incident internal/incident/*
 internal/tools/routetest: api
 api/consul/internal/filter api/consul/internal/definition: api/internal/* api/wire internal/catalog

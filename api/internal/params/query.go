@@ -60,13 +60,15 @@ type Query struct {
 }
 
 // isRepeatable tells whether a parameter may be given more than once. Only a watch takes lists of
-// ids and owners.
+// ids and owners, and only a report takes a list of names.
 func isRepeatable(name string, known []string) bool {
 	switch name {
 	case Tag, State, jobZone:
 		return true
 	case ID, Owner:
 		return slices.Contains(known, LastEventID)
+	case Name:
+		return slices.Contains(known, reportMonth)
 	}
 	return false
 }

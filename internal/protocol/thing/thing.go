@@ -34,6 +34,9 @@ const (
 // Kinds has all kinds, in the order of a list.
 var Kinds = []string{Namespace, Node, Space, Bootstrap, Receiver, Machine, Service, Instance, Release, Check, Certificate, Mail, Job, Lock, Client, Device, Room, Person}
 
+// Reported has the kinds of an availability report, in its order.
+var Reported = []string{Service, Machine, Job}
+
 // The states. Jobs also have those of wire.Job.
 const (
 	Down        = "down"
