@@ -29,13 +29,14 @@ type bench struct {
 
 	netMu   sync.Mutex
 	targets map[string]string      // by port: an HTTP status, "refuse", "hang" or "stall"; the default is 200
+	scripts map[string][]string    // by port: the targets of the next probes, before the one above applies again
 	dials   map[string][]time.Time // by port
 	log     bytes.Buffer
 }
 
 func inBubble(t *testing.T, dir string, test func(b *bench)) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &bench{t: t, targets: map[string]string{}, dials: map[string][]time.Time{}}
+		b := &bench{t: t, targets: map[string]string{}, scripts: map[string][]string{}, dials: map[string][]time.Time{}}
 		lookup := func(context.Context, string, string) ([]netip.Addr, error) { return nil, errors.New("no such host") }
 		b.config = Config{Dir: dir, Node: "n1", Address: "192.0.2.1", Logger: slog.New(slog.NewTextHandler(&b.log, nil)), Network: probe.Network{Lookup: lookup, Dial: b.dial}}
 		b.open()
@@ -73,6 +74,10 @@ func (b *bench) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	b.netMu.Lock()
 	b.dials[port] = append(b.dials[port], time.Now())
 	target, count := cmp.Or(b.targets[port], "200"), len(b.dials[port])
+	if script := b.scripts[port]; len(script) > 0 {
+		target = script[0]
+		b.scripts[port] = script[1:]
+	}
 	b.netMu.Unlock()
 	switch target {
 	case "refuse":
@@ -99,6 +104,12 @@ func (b *bench) setTarget(port, target string) {
 	b.netMu.Lock()
 	defer b.netMu.Unlock()
 	b.targets[port] = target
+}
+
+func (b *bench) setScript(port string, targets ...string) {
+	b.netMu.Lock()
+	defer b.netMu.Unlock()
+	b.scripts[port] = targets
 }
 
 func (b *bench) dialsOf(port string) []time.Time {

@@ -1,15 +1,11 @@
 package state
 
 import (
-	"cmp"
 	"context"
-	"math/rand/v2"
 	"reflect"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/agent/probe"
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 const (
@@ -19,10 +15,6 @@ const (
 	stallGrace = 2 * time.Second
 
 	warnEvery = time.Minute // the least time between two messages about the same fault
-
-	firstProbeWithin = 500 * time.Millisecond
-	probeGap         = time.Second / (2 * MaxProbeRate) // the least mean time between the starts of two probes
-	probeBurst       = 16                               // probes that may start at once
 )
 
 // monitor has the timers and the probe of one check. Store.mu guards it.
@@ -33,8 +25,9 @@ type monitor struct {
 	expiry, removal alarm
 	logged          string // the status that the log has
 	relog           alarm  // for a change that the log has not taken
-	streak          probe.Streak
+	tally           tally
 	stopProbe       context.CancelFunc // nil while no goroutine probes
+	probes          ProbeStats
 
 	hasResult   bool      // since the agent started; until then the status critical is no failure
 	failure     string    // see Store.Findings; it stays the same until the check stops being critical
@@ -67,7 +60,8 @@ func (m *monitor) endProbe() {
 	if m.stopProbe != nil {
 		m.stopProbe()
 	}
-	m.stopProbe, m.streak = nil, probe.Streak{}
+	m.stopProbe = nil
+	m.tally = tally{}
 }
 
 func sameProbe(a, b catalog.Check) bool {
@@ -193,91 +187,4 @@ func (s *Store) startAlarm(a *alarm, ring func()) {
 		}
 	})
 	a.timer = timer
-}
-
-// runProbes probes a check until ctx ends. As in Consul, the interval begins when a probe ends.
-func (s *Store) runProbes(ctx context.Context, m *monitor, c catalog.Check) {
-	// The second wait is random, too, so that checks that were registered together spread out.
-	wait, next := rand.N(firstProbeWithin), MinInterval+rand.N(c.Interval-MinInterval+1)
-	for ; backoff.Sleep(ctx, wait); wait, next = s.pacer.align(next, c.Interval), c.Interval {
-		result, certificate := s.probeOnce(ctx, c)
-		s.mu.Lock()
-		if ctx.Err() == nil { // otherwise the check was replaced, which happens under the lock
-			s.probes++
-			s.noteResult(m, result.Status, certificate)
-			status := m.streak.Add(c.Probe, result.Status)
-			if result.Status == catalog.Critical && m.check.Status == catalog.Critical && status != "" {
-				status = catalog.Critical // FailuresBeforeWarning must not turn a failure into a recovery
-			}
-			if status != "" {
-				now := m.check
-				now.Status, now.Output = status, result.Output
-				s.setCheck(m, now)
-			}
-		}
-		s.mu.Unlock()
-	}
-}
-
-// probeOnce runs a probe. It repeats a network probe that failed long after its timeout, because then it was
-// the agent that did not run.
-func (s *Store) probeOnce(ctx context.Context, c catalog.Check) (result probe.Result, certificate time.Time) {
-	for range 2 {
-		if !s.pacer.wait(ctx) {
-			return probe.Result{Status: catalog.Critical}, time.Time{}
-		}
-		if s.refuses(c.Probe) {
-			return probe.Result{Status: catalog.Critical, Output: "The command was not run, because no file of --services has it any more: deregister the check"}, time.Time{}
-		} else if len(c.Probe.Args) > 0 {
-			return s.commands.Run(ctx, c.Probe, c.Timeout), time.Time{}
-		}
-		began := time.Now()
-		result, certificate = s.cfg.Network.RunWithExpiry(ctx, c.Probe, c.Timeout)
-		if result.Status != catalog.Critical || time.Since(began)-cmp.Or(c.Timeout, probe.DefaultTimeout) <= stallAfter {
-			break
-		}
-	}
-	return result, certificate
-}
-
-// refuses reports whether p has a command that must not run.
-func (s *Store) refuses(p *catalog.Probe) bool {
-	return len(p.Args) > 0 && (s.cfg.MayRun == nil || !s.cfg.MayRun(p.Args))
-}
-
-// pacer limits the rate of probes, also when all are due at once or checks are replaced quickly. A
-// probe's timeout begins after the wait.
-type pacer struct {
-	epoch time.Time
-	turn  chan struct{} // has a token while somebody owns next
-	next  time.Time
-}
-
-// align moves the end of a wait to the nearest tick that checks of such an interval share. Waking
-// the process costs more CPU than a probe does, so probes run in small groups.
-func (p *pacer) align(wait, interval time.Duration) time.Duration {
-	tick := time.Second
-	if interval < 5*time.Second {
-		tick /= 10
-	}
-	now := time.Since(p.epoch)
-	return (now + min(wait, 1<<62)).Round(tick) - now // the sum must not overflow
-}
-
-// wait returns true when a probe may start, and false if ctx ends first.
-func (p *pacer) wait(ctx context.Context) bool {
-	select {
-	case p.turn <- struct{}{}:
-		defer func() { <-p.turn }()
-	case <-ctx.Done():
-		return false
-	}
-	if wait := time.Until(p.next); wait > 0 && !backoff.Sleep(ctx, wait) {
-		return false
-	}
-	if earliest := time.Now().Add(-(probeBurst - 1) * probeGap); p.next.Before(earliest) {
-		p.next = earliest
-	}
-	p.next = p.next.Add(probeGap)
-	return true
 }

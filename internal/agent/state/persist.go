@@ -182,8 +182,8 @@ func (s *Store) confirmProbes(states map[string]checkState, recent bool) {
 	for id, m := range s.monitors {
 		if c := m.check; c.Probe != nil && states[id].Status != catalog.Critical && (!recent || !s.refuses(c.Probe)) {
 			probing.Go(func() {
-				result, certificate := s.probeOnce(ctx, c)
-				if c.Status, c.Output = result.Status, result.Output; c.Status == catalog.Critical && ctx.Err() != nil {
+				o := s.probeOnce(ctx, c)
+				if c.Status, c.Output = o.Status, o.Output; c.Status == catalog.Critical && ctx.Err() != nil {
 					if recent {
 						return
 					}
@@ -191,10 +191,10 @@ func (s *Store) confirmProbes(states map[string]checkState, recent bool) {
 				}
 				s.mu.Lock()
 				defer s.mu.Unlock()
-				s.probes++
 				if ctx.Err() == nil {
-					m.streak.Add(c.Probe, c.Status)
-					s.noteResult(m, c.Status, certificate)
+					s.countOutcome(m, o)
+				} else {
+					s.probes++
 				}
 				s.setCheck(m, c)
 			})

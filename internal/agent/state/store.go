@@ -248,21 +248,3 @@ func (s *Store) FindCheckKey(id string) string {
 	}
 	return ""
 }
-
-// Stats has the numbers for metrics.
-type Stats struct {
-	Services                   int
-	Passing, Warning, Critical int    // checks
-	Probes                     uint64 // that have ended since Open
-}
-
-// Stats counts the services, checks and probes.
-func (s *Store) Stats() Stats {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	checks := make(map[string]int)
-	for _, m := range s.monitors {
-		checks[m.check.Status]++
-	}
-	return Stats{len(s.local.records) - 1, checks[catalog.Passing], checks[catalog.Warning], checks[catalog.Critical], s.probes}
-}
