@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
@@ -42,7 +43,7 @@ func BenchmarkAgent(b *testing.B) {
 		m.waitForNodes(b, fmt.Sprint("/v1/health/service/local", i, "?passing"), "m1")
 	}
 	idle := func(*testing.B) { time.Sleep(benchPeriod) }
-	b.Run("alone", func(b *testing.B) { measureAgent(b, m, target, idle) })
+	b.Run("alone", func(b *testing.B) { measureProcess(b, m.process, target, idle) })
 
 	c.fillCatalog()
 	retry(b, patience, func() error {
@@ -52,9 +53,9 @@ func BenchmarkAgent(b *testing.B) {
 		}
 		return nil
 	})
-	b.Run("5000 instances", func(b *testing.B) { measureAgent(b, m, target, idle) })
+	b.Run("5000 instances", func(b *testing.B) { measureProcess(b, m.process, target, idle) })
 	b.Run("5000 instances and a reader", func(b *testing.B) {
-		measureAgent(b, m, target, func(b *testing.B) {
+		measureProcess(b, m.process, target, func(b *testing.B) {
 			for range 2 {
 				next := time.After(benchPeriod / 2)
 				var services map[string][]string
@@ -84,10 +85,10 @@ func (c *cluster) fillCatalog() {
 	all.Wait()
 }
 
-// measureAgent reports the agent's share of a core, its resident memory at the end, and the peak
+// measureProcess reports a process's share of a core, its resident memory at the end, and the peak
 // of that since it started.
-func measureAgent(b *testing.B, m *machine, target *app, iterate func(*testing.B)) {
-	proc := fmt.Sprint("/proc/", m.process.PID())
+func measureProcess(b *testing.B, process *localcluster.Process, target *app, iterate func(*testing.B)) {
+	proc := fmt.Sprint("/proc/", process.PID())
 	cpu, probes := cpuSeconds(b, proc), target.requests.Load()
 	for b.Loop() {
 		iterate(b)
