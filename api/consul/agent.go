@@ -118,6 +118,11 @@ func (a *Agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.outer.ServeHTTP(w, r)
 }
 
+// MayRead reports whether the API would let the sender of a request read the agent's checks.
+func (a *Agent) MayRead(r *http.Request) bool {
+	return a.gate.Refuse(r) == nil && a.authorize(&request{Request: r}, api.PermissionFind, anyID) == nil
+}
+
 func (a *Agent) reload(r *request) error {
 	if err := a.authorize(r, api.PermissionRegister, anyID); err != nil {
 		return err

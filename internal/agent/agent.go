@@ -18,12 +18,12 @@ import (
 
 	"github.com/rollcall/rollcall/api/consul"
 	"github.com/rollcall/rollcall/api/dns"
-	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/agent/docker"
 	"github.com/rollcall/rollcall/internal/agent/link"
 	"github.com/rollcall/rollcall/internal/agent/state"
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/service"
 )
 
 // Limits of the agent's port.
@@ -66,6 +66,8 @@ type Config struct {
 	// Insecure serves everybody who reaches the port, if there is no Token.
 	Insecure bool
 
+	MonitorAddr string // serves only the probes and the metrics, to everybody; off if empty
+
 	DNS dns.Config // its Addr, Zone, TTL and Recursors; off without an Addr
 
 	Logger *slog.Logger
@@ -79,6 +81,7 @@ type Agent struct {
 	api      *consul.Agent
 	metrics  *metrics
 	listener net.Listener
+	monitor  *service.Monitor       // nil if it is off
 	closed   *closedPort            // nil if the port accepts writes
 	docker   *docker.Watcher        // nil if it is off
 	dns      *dns.Server            // nil if it is off
@@ -139,6 +142,9 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 		return nil, err
 	}
 	if err := a.openDocker(ctx); err != nil {
+		return nil, err
+	}
+	if err := a.openMonitor(); err != nil {
 		return nil, err
 	}
 	if err := a.openDNS(); err != nil {
@@ -208,6 +214,9 @@ func (a *Agent) move(from, to string) {
 
 func (a *Agent) close() {
 	a.listener.Close()
+	if a.monitor != nil {
+		a.monitor.Close()
+	}
 	if err := a.store.Close(); err != nil {
 		a.cfg.Logger.Warn("could not save the states of the checks", "error", err)
 	}
@@ -276,20 +285,7 @@ func (a *Agent) Run(ctx context.Context) error {
 }
 
 func (a *Agent) routes() http.Handler {
-	mux := http.NewServeMux()
-	mux.Handle("/", a.namesInDNS().Admit(a.api))
-	mux.Handle("GET "+wire.PathMetrics, a.metrics.handler())
-	mux.HandleFunc("GET "+wire.PathHealth, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
-	mux.HandleFunc("GET "+wire.PathReady, func(w http.ResponseWriter, _ *http.Request) {
-		if err := a.link.Fault(); err != nil {
-			http.Error(w, "the agent cannot use the cluster: "+err.Error(), http.StatusServiceUnavailable)
-			return
-		}
-		if err := a.link.Unready(); err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
-		}
-		fmt.Fprintln(w, "ready")
-	})
-	return mux
+	mux := a.monitorRoutes(a.api.MayRead)
+	mux.Handle("/", a.api)
+	return a.namesInDNS().Admit(mux)
 }

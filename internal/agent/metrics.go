@@ -21,6 +21,7 @@ const (
 // metrics are what an agent serves at /metrics.
 type metrics struct {
 	registry *prometheus.Registry
+	checks   *prometheus.Registry // apart, because its labels name checks and services
 	refusals *prometheus.CounterVec
 	reloaded prometheus.Gauge
 }
@@ -42,20 +43,35 @@ func newMetrics(store *state.Store, l *link.Link) *metrics {
 	checks(catalog.Passing, func(s state.Stats) int { return s.Passing })
 	checks(catalog.Warning, func(s state.Stats) int { return s.Warning })
 	checks(catalog.Critical, func(s state.Stats) int { return s.Critical })
-	counter("probes_total", "HTTP, TCP and gRPC probes that have ended.", func() uint64 { return store.Stats().Probes })
+	counter("probes_total", "Probes that have ended.", func() uint64 { return store.Stats().Probes })
 	gauge("connected", "1 while the agent holds the lease of its machine.", nil, func() float64 { return oneIf(l.Stats().Connected) })
 	gauge("in_sync", "1 while the cluster has all services as they are.", nil, func() float64 { return oneIf(l.Stats().InSync) })
 	counter("sync_failures_total", "Attempts to copy services to the cluster that failed or were refused.", func() uint64 { return l.Stats().Failures })
 	gauge("staleness_seconds", "How old the agent's view of the catalog may be.", nil, func() float64 { return l.Stats().Staleness.Seconds() })
+
+	perCheck := prometheus.NewRegistry()
+	perCheck.MustRegister(newCheckCollector(store))
 	return &metrics{
 		registry: registry,
+		checks:   perCheck,
 		refusals: with.NewCounterVec(prometheus.CounterOpts{Name: metricPrefix + "refusals_total", Help: "Requests that the agent refused."}, []string{"code"}),
 		reloaded: with.NewGauge(prometheus.GaugeOpts{Name: metricPrefix + "reload_success", Help: "1 if the files of services were last read without an error."}),
 	}
 }
 
-func (m *metrics) handler() http.Handler {
-	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes})
+// handler serves the metrics. It includes those of the single checks if maySeeChecks allows that.
+func (m *metrics) handler(maySeeChecks func(*http.Request) bool) http.Handler {
+	options := promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes}
+	totals := promhttp.HandlerFor(m.registry, options)
+	all := promhttp.HandlerFor(prometheus.Gatherers{m.registry, m.checks}, options)
+
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if maySeeChecks(r) {
+			all.ServeHTTP(w, r)
+		} else {
+			totals.ServeHTTP(w, r)
+		}
+	})
 }
 
 func (m *metrics) noteReload(err error) { m.reloaded.Set(oneIf(err == nil)) }

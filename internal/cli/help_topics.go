@@ -25,7 +25,7 @@ var flagTopics = map[string][]topic{
 		{"Consul API", "consul-addr consul-datacenter node-meta keep-dead"},
 		{"DNS", "dns-addr dns-zone dns-ttl dns-recursors dns-udp-size"},
 		{"Security", "consul-token-file allowed-hosts insecure"},
-		{"Data and logs", "data-dir log-format"},
+		{"Data and monitoring", "data-dir log-format monitor-addr"},
 	},
 	"run": {
 		{commonFlags, "service id address check ttl tag meta"},

@@ -116,7 +116,7 @@ internal/agent/failover: api/wire clientsdk internal/sdk/*
 internal/agent/link: api/wire clientsdk internal/catalog internal/sdk/*
 internal/agent/servicefile:
 internal/agent/docker: api/consul internal/agent/state internal/catalog
-internal/agent: internal/agent/* api/consul api/dns api/wire clientsdk internal/catalog internal/catalog/ownhost internal/sdk/*
+internal/agent: internal/agent/* api/consul api/dns api/wire clientsdk internal/catalog internal/catalog/ownhost internal/sdk/* internal/service
 clientsdk/balancer: clientsdk api/wire
 docs/examples/backend docs/examples/balanced docs/examples/scheduler docs/examples/shutdown: clientsdk clientsdk/*
 internal/tools/shop: clientsdk api/wire internal/sdk/*

@@ -93,6 +93,7 @@ for a restart that nobody notices. On SIGHUP it reads --services again.`,
 	flagparse.AcceptSize(f.Lookup("dns-udp-size"))
 	f.BoolVar(&o.Insecure, "insecure", false, "without --consul-token-file, accept writes despite a token for the cluster, and serve the Consul API to other machines; also serve DNS to them")
 	f.StringSliceVar(&o.Hosts, "allowed-hosts", nil, "other names under which clients reach the agent, separated by commas")
+	f.StringVar(&o.MonitorAddr, "monitor-addr", "", "address to serve /healthz, /readyz and /metrics on, in plain HTTP and without a token, such as :7704; off unless set")
 	f.StringVar(&o.logFormat, "log-format", "text", "text or json")
 	f.BoolVar(&o.checkConfig, "check-config", false, "validate the flags and the services, and exit")
 	f.BoolVar(&o.reload, "reload", false, "have the agent at --consul-addr read its services again, and exit with the result")
@@ -134,8 +135,6 @@ func (o *options) complete() error {
 	o.Docker.Enabled = o.Docker.Enabled || o.Docker.Published || o.KeepListed || len(o.Docker.Projects) > 0
 	o.Services = flagparse.ExpandHome(o.Services)
 	ip, notIP := netip.ParseAddr(o.Address)
-	_, port, _ := net.SplitHostPort(o.ConsulAddr)
-	_, badPort := strconv.ParseUint(port, 10, 16)
 	switch {
 	case !nodeName().MatchString(o.Node):
 		return fmt.Errorf("%q cannot be the name of a node: give --node at most 64 letters, digits, dots, hyphens and underscores", o.Node)
@@ -149,8 +148,10 @@ func (o *options) complete() error {
 		return fmt.Errorf("--node-meta has %d pairs: give at most %d", len(o.Meta), maxMeta)
 	case slices.Contains(o.Docker.Projects, ""):
 		return errors.New("--docker-project is empty: give it a name that `docker compose ls` shows")
-	case badPort != nil:
+	case !hasPort(o.ConsulAddr):
 		return fmt.Errorf("--consul-addr %q: want HOST:PORT", o.ConsulAddr)
+	case o.MonitorAddr != "" && !hasPort(o.MonitorAddr):
+		return fmt.Errorf("--monitor-addr %q: want HOST:PORT, or :PORT for all addresses", o.MonitorAddr)
 	case !settings.IsLoopback(o.ConsulAddr) && o.tokenFile == "" && !o.Insecure:
 		return fmt.Errorf("anybody who reaches %s could register services and make this machine send requests: "+
 			"give --consul-token-file, or --insecure if only your own containers reach that address", o.ConsulAddr)
@@ -161,6 +162,12 @@ func (o *options) complete() error {
 		return err
 	}
 	return cmp.Or(o.checkDNS(), o.readToken(), o.findDir())
+}
+
+func hasPort(addr string) bool {
+	_, port, _ := net.SplitHostPort(addr) // "" after an error
+	_, err := strconv.ParseUint(port, 10, 16)
+	return err == nil
 }
 
 func (o *options) checkDNS() error {
