@@ -1,5 +1,5 @@
 // Package admin has the calls that operators and their tools need: for the cluster, its tokens, the
-// leases of other programs, and mailboxes.
+// leases of other programs, mailboxes, and reports of availability.
 //
 //	client, err := clientsdk.New(clientsdk.ConfigFromEnv())
 //	if err != nil {

@@ -81,6 +81,7 @@ func requestsOf(ctx context.Context, c *admin.Client, id string) []request {
 		{"GET /v1/access", 2, false, func() error { return errorOf(c.Access(ctx)) }},
 		{"GET /v1/access/unsecured", 2, false, func() error { return errorOf(c.UnsecuredClients(ctx)) }},
 
+		{"GET /v1/availability/report?ns=shop", 2, false, func() error { return errorOf(c.Availability(ctx, admin.AvailabilityQuery{})) }},
 		{"GET /v1/services?limit=1000&ns=shop", 2, false, func() error { return errorOf(c.Services(ctx)) }},
 		{"GET /v1/leases/a1/history?limit=7&ns=shop", 2, true, func() error { return errorOf(c.History(ctx, id, 7)) }},
 		{"PATCH /v1/leases/a1?ns=shop", 1, true, func() error { return errorOf(c.Drain(ctx, id, 1)) }},

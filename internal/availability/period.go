@@ -18,8 +18,7 @@ const (
 	LastMonth = "last"
 )
 
-// MonthLayout is the layout of a month for package time.
-const MonthLayout = "2006-01"
+const monthLayout = "2006-01"
 
 // The years whose months have edges that RFC 3339 can express in any zone.
 const (
@@ -65,7 +64,7 @@ func month(text string, zone *time.Location, now time.Time) (since, until time.T
 	case LastMonth:
 		first = first.AddDate(0, -1, 0)
 	default:
-		first, err = time.Parse(MonthLayout, text)
+		first, err = time.Parse(monthLayout, text)
 		if err != nil || first.Year() < firstYear || first.Year() > lastYear {
 			return since, until, fmt.Errorf("month %.20q: want one such as 2026-12, %s or %s", text, ThisMonth, LastMonth)
 		}

@@ -6,7 +6,7 @@ var commandTopics = []topic{
 	{"Find a service", "run alive services watch wait drain drains agent register heartbeat meta leave"},
 	{"See who is online", "owner owners forget ticket-key kick ban"},
 	{"Let only one run", "lock locks"},
-	{"Hear when something dies", "incidents why history expect silence ping jobs ping-key retire"},
+	{"Hear when something dies", "incidents why history availability expect silence ping jobs ping-key retire"},
 	{"Send messages", "send recv mailbox mail"},
 	{"Operate a cluster", "server cluster doctor healthcheck secret token evict force-leave bench"},
 }

@@ -71,7 +71,7 @@ func (s *Snapshot) reportOn(c *candidate, since, until int64) (row wire.ThingAva
 	}
 
 	hadBegun := first < until || until == int64(s.now) // a thing may be as new as the snapshot
-	if !hadBegun || c.lastSeen < since || c.isRetiredThroughout(since, until) {
+	if !hadBegun || c.lastSeen < max(since, 1) || c.isRetiredThroughout(since, until) {
 		return row, false
 	}
 

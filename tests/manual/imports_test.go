@@ -139,7 +139,7 @@ internal/cli/alert: registry/lease internal/webhook internal/cli/* api/wire clie
 internal/settings: internal/incident/receivers internal/cli/* internal/node/config internal/secret api api/wire
 internal/cli/lease: registry/lease internal/incident internal/job internal/agent/probe internal/cli/* api/wire clientsdk clientsdk/admin internal/catalog internal/sdk/*
 internal/cli/query internal/cli/mail: internal/webhook internal/incident internal/incident/* internal/cli/* api/wire clientsdk internal/catalog internal/sdk/*
-internal/cli/incidents internal/cli/status: registry/lease internal/cli/* clientsdk api/wire internal/catalog internal/incident internal/sdk/* internal/advice
+internal/cli/incidents internal/cli/status: internal/availability registry/lease internal/cli/* clientsdk api/wire internal/catalog internal/incident internal/sdk/* internal/advice
 internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node/recovery internal/secret internal/backup raftstore registry internal/sdk/* internal/advice
 internal/cli/bench: internal/cli/* internal/loadgen internal/sdk/credentials
 internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore/datadir raftstore/damage internal/catalog internal/membership internal/secret internal/backup internal/settings internal/sdk/* internal/advice

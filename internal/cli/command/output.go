@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -19,7 +20,12 @@ import (
 
 // Output is the flag --output: a table, a wide table that also has epochs,
 // revisions and offsets, or the JSON body that the HTTP endpoint returned.
-type Output struct{ format string }
+type Output struct {
+	format string
+
+	// OffersCSV is set before AddFlags by commands that also print CSV.
+	OffersCSV bool
+}
 
 // AddFlags adds --output, which ROLLCALL_OUTPUT and --json also set.
 func (o *Output) AddFlags(cmd *cobra.Command) {
@@ -36,12 +42,25 @@ func (o *Output) AddFlags(cmd *cobra.Command) {
 		if err := flagparse.ApplyEnvironment(cmd.Flags(), "output"); err != nil {
 			return err
 		}
-		if !slices.Contains([]string{"table", "wide", "json"}, o.format) {
-			return exit.Usagef("output %q: want table, wide or json", o.format)
+		if formats := o.Formats(); !slices.Contains(formats, o.format) {
+			last := len(formats) - 1
+			return exit.Usagef("output %q: want %s or %s", o.format, strings.Join(formats[:last], ", "), formats[last])
 		}
 		return nil
 	})
 }
+
+// Formats returns the formats that the command prints.
+func (o *Output) Formats() []string {
+	formats := []string{"table", "wide", "json"}
+	if o.OffersCSV {
+		formats = append(formats, "csv")
+	}
+	return formats
+}
+
+// WantsCSV reports whether the format is csv.
+func (o *Output) WantsCSV() bool { return o.format == "csv" }
 
 // WantsJSON reports whether the format is json.
 func (o *Output) WantsJSON() bool { return o.format == "json" }

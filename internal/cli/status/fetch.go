@@ -65,9 +65,9 @@ func (s clusterState) staleness() string {
 // --all-namespaces it moves the command and the query to a namespace that the token covers.
 func (c *statusCommand) firstPage(ctx context.Context, r *command.Client, query url.Values) (*wire.Things, clusterState, error) {
 	body, header, err := c.callFresh(ctx, r, query)
-	if c.everywhere && errors.Is(err, wire.CodeForbidden) { // even a list of all namespaces is requested in one
-		if token := tryGet[wire.Access](ctx, r, wire.PathAccess, nil).Token; token != nil && len(token.Namespaces) > 0 {
-			c.NS = token.Namespaces[0]
+	if c.everywhere && errors.Is(err, wire.CodeForbidden) {
+		if ns := coveredNamespace(ctx, r); ns != "" {
+			c.NS = ns
 			query.Set("ns", c.NS)
 			body, header, err = c.callFresh(ctx, r, query)
 		}
@@ -86,6 +86,14 @@ func (c *statusCommand) firstPage(ctx context.Context, r *command.Client, query 
 	s.StalenessMS, _ = strconv.ParseInt(header.Get(wire.HeaderStaleness), 10, 64)
 	s.Quorum = s.Leader != "" && s.StalenessMS < command.StaleAfter.Milliseconds()
 	return page, s, nil
+}
+
+// coveredNamespace returns a namespace to which the token is bound, or "". Even a list of all namespaces is requested in one.
+func coveredNamespace(ctx context.Context, r *command.Client) string {
+	if token := tryGet[wire.Access](ctx, r, wire.PathAccess, nil).Token; token != nil {
+		return cmp.Or(token.Namespaces...)
+	}
+	return ""
 }
 
 // callFresh asks for things with the consistency of the flags. Without flags it prefers a new summary, and settles

@@ -1,5 +1,5 @@
-// Package status is rollcall status. It summarizes, lists and describes things in the words of the cluster's
-// list of things, and has no opinion of its own about their states.
+// Package status is rollcall status and rollcall availability. It summarizes, lists and describes things in the words
+// of the cluster, and has no opinion of its own about their states.
 package status
 
 import (
@@ -17,7 +17,7 @@ import (
 )
 
 // Commands returns the top-level commands of this package.
-func Commands() []*cobra.Command { return []*cobra.Command{newStatusCmd()} }
+func Commands() []*cobra.Command { return []*cobra.Command{newStatusCmd(), newAvailabilityCmd()} }
 
 // everydayKinds are the kinds that are listed without an incident, too.
 var everydayKinds = []string{thing.Machine, thing.Service, thing.Instance, thing.Job, thing.Lock, thing.Device, thing.Room, thing.Person}
@@ -139,9 +139,20 @@ func complete(cmd *cobra.Command, args []string, begin string) ([]string, cobra.
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 
-	offers, directive := command.CompleteFirst(func(r *command.Client, cmd *cobra.Command, begin string) (names []string) {
+	offers, directive := completeNames(cmd, kind, begin)
+	for _, k := range everydayKinds {
+		if len(args) == 0 && strings.HasPrefix(thing.Plural(k), begin) {
+			offers = append(offers, thing.Plural(k)+"\tlist them")
+		}
+	}
+	return offers, directive
+}
+
+// completeNames offers the names of the things of some kinds, which commas separate, or of all kinds.
+func completeNames(cmd *cobra.Command, kinds, begin string) ([]string, cobra.ShellCompDirective) {
+	return command.CompleteFirst(func(r *command.Client, cmd *cobra.Command, begin string) (names []string) {
 		query := url.Values{"limit": {maxPage}}
-		command.SetUnlessEmpty(query, "kind", kind)
+		command.SetUnlessEmpty(query, "kind", kinds)
 		command.SetUnlessEmpty(query, "q", begin)
 		for _, t := range tryGet[wire.Things](cmd.Context(), r, wire.PathThings, query).Things {
 			if strings.HasPrefix(t.Name, begin) && t.Name == printable(t.Name) {
@@ -150,11 +161,4 @@ func complete(cmd *cobra.Command, args []string, begin string) ([]string, cobra.
 		}
 		return names
 	})(cmd, nil, begin)
-
-	for _, k := range everydayKinds {
-		if len(args) == 0 && strings.HasPrefix(thing.Plural(k), begin) {
-			offers = append(offers, thing.Plural(k)+"\tlist them")
-		}
-	}
-	return offers, directive
 }

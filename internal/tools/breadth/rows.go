@@ -45,6 +45,8 @@ var commandRows = []row{
 	{name: "status services", line: "status services", mayExit: 1},
 	{name: "status people", line: "status people", mayExit: 1},
 	{name: "status SERVICE", line: "status service checkout", mayExit: 1},
+	{name: "availability", line: "availability"},
+	{name: "availability -A -o csv", line: "availability -A -o csv"},
 	{name: "alive", line: "alive"},
 	{name: "alive -o json", line: "alive -o json"},
 	{name: "alive SERVICE", line: "alive tiny-0"},
