@@ -35,6 +35,12 @@ func ParseFileCheck(body []byte) (c catalog.Check, serviceID string, err error) 
 // Service returns the service, which nobody may change.
 func (f *FileService) Service() *catalog.Service { return f.reg.Service }
 
+// Checks returns the checks of the service, which nobody may change.
+func (f *FileService) Checks() []catalog.Check { return f.reg.Checks }
+
+// PathOfCheck returns the keys and indexes that lead to one of the checks that ParseFileService has found.
+func (f *FileService) PathOfCheck(index int) []string { return f.reg.CheckPaths[index] }
+
 // AddCheck adds a check that ParseFileCheck has returned.
 func (f *FileService) AddCheck(c catalog.Check) {
 	f.reg.Checks, f.CheckIDs = append(f.reg.Checks, c), append(f.CheckIDs, c.ID)

@@ -21,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/agent/docker"
 	"github.com/rollcall/rollcall/internal/agent/link"
+	"github.com/rollcall/rollcall/internal/agent/probe"
 	"github.com/rollcall/rollcall/internal/agent/state"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/service"
@@ -36,7 +37,7 @@ const (
 	finishWithin   = 2 * time.Second // for requests that are under way at the end
 )
 
-// Config configures an Agent. Only Transports, Address, Meta, Services, Token, Hosts, Docker and DNS may be empty.
+// Config configures an Agent. Only Transports, Address, Meta, Services, SecretsDir, Token, Hosts, Docker and DNS may be empty.
 type Config struct {
 	Client    *clientsdk.Client
 	Endpoints []string // of the Client; needed without an Address
@@ -53,6 +54,7 @@ type Config struct {
 	Dir           string
 	Services      string // a file or a directory
 	ScriptChecks  bool   // lets its checks run commands
+	SecretsDir    string // has the values of their headers
 	Docker        docker.Options
 	// KeepListed leaves the lease to the next agent with this Dir, unless the containers stop too.
 	// That agent also continues the lease after a reboot.
@@ -89,6 +91,7 @@ type Agent struct {
 	locator  *locator               // nil if the address is given
 
 	commands commandList
+	senders  senderList
 
 	reloads    sync.Mutex // guards mayBeEmpty
 	mayBeEmpty []string   // the service files that have been empty since the start; nil before it
@@ -106,16 +109,26 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	}
 	a.cfg = cfg
 	a.address.Store(&cfg.Address)
-	f, err := readServices(cfg.Services, cfg.ScriptChecks) // the store probes while it opens
+	f, err := readServices(cfg) // the store probes while it opens
 	if err != nil {
 		return nil, err
 	}
 	a.commands.set(f.commands)
+	a.senders.set(f.findSenders())
 	// The port comes first, so that a pass that is sent while the store opens waits instead of failing.
 	if a.listener, err = net.Listen("tcp", cfg.ConsulAddr); err != nil {
 		return nil, fmt.Errorf("listen for the Consul API on %s: %w; stop the process that uses it, or choose another --consul-addr", cfg.ConsulAddr, err)
 	}
-	a.store, err = state.Open(state.Config{Dir: cfg.Dir, Node: cfg.Node, Address: cfg.Address, Meta: cfg.Meta, Logger: cfg.Logger, MayRun: a.commands.contains})
+	a.store, err = state.Open(state.Config{
+		Dir:            cfg.Dir,
+		Node:           cfg.Node,
+		Address:        cfg.Address,
+		Meta:           cfg.Meta,
+		Logger:         cfg.Logger,
+		Network:        probe.Network{SecretsDir: cfg.SecretsDir},
+		MayRun:         a.commands.contains,
+		MaySendSecrets: a.senders.contains,
+	})
 	if err != nil {
 		a.listener.Close()
 		return nil, err

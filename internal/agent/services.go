@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/consul"
 	"github.com/rollcall/rollcall/internal/agent/link"
+	"github.com/rollcall/rollcall/internal/agent/probe"
 	"github.com/rollcall/rollcall/internal/agent/servicefile"
 	"github.com/rollcall/rollcall/internal/agent/state"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -39,7 +40,7 @@ type fileCheck struct {
 
 // CheckServices reads and validates the services of a file or a directory, and counts them.
 func CheckServices(cfg Config) (count int, warnings []string, err error) {
-	f, err := readServices(cfg.Services, cfg.ScriptChecks)
+	f, err := readServices(cfg)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -81,7 +82,7 @@ func (a *Agent) loadServices() (err error) {
 	a.reloads.Lock()
 	defer a.reloads.Unlock()
 	defer func() { a.metrics.noteReload(err) }()
-	f, err := readServices(a.cfg.Services, a.cfg.ScriptChecks)
+	f, err := readServices(a.cfg)
 	if err != nil {
 		return err
 	}
@@ -102,14 +103,19 @@ func (a *Agent) loadServices() (err error) {
 	}
 	a.commands.add(f.commands) // the old ones may run until their checks are replaced
 	defer a.commands.set(f.commands)
+
+	senders := f.findSenders()
+	a.senders.add(senders)
+	defer a.senders.set(senders)
+
 	return applyServices(f, a.cfg.Node, a.store)
 }
 
-func readServices(path string, scriptChecks bool) (f files, err error) {
-	if path == "" {
+func readServices(cfg Config) (f files, err error) {
+	if cfg.Services == "" {
 		return f, nil
 	}
-	found, err := servicefile.Read(path)
+	found, err := servicefile.Read(cfg.Services)
 	if err != nil {
 		return f, err
 	}
@@ -130,6 +136,9 @@ func readServices(path string, scriptChecks bool) (f files, err error) {
 				mistakes = append(mistakes, locateMistake(s, err))
 				continue
 			}
+			if err := validateKeys(s, nil, c.Probe, cfg.SecretsDir); err != nil {
+				mistakes = append(mistakes, err)
+			}
 			claim("check", c.ID, s.Place)
 			checks = append(checks, c)
 			continue
@@ -138,6 +147,11 @@ func readServices(path string, scriptChecks bool) (f files, err error) {
 		if err != nil {
 			mistakes = append(mistakes, locateMistake(s, err))
 			continue
+		}
+		for i, c := range parsed.Checks() {
+			if err := validateKeys(s, parsed.PathOfCheck(i), c.Probe, cfg.SecretsDir); err != nil {
+				mistakes = append(mistakes, err)
+			}
 		}
 		claim("service", parsed.ID, s.Place)
 		for _, id := range parsed.CheckIDs { // the later service would take the check, and leave the other one unchecked
@@ -157,8 +171,27 @@ func readServices(path string, scriptChecks bool) (f files, err error) {
 			mistakes = append(mistakes, fmt.Errorf("%s: service_id is %q: want the id of a service in these files", c.place, c.serviceID))
 		}
 	}
-	f.commands, err = f.findCommands(scriptChecks)
+	f.commands, err = f.findCommands(cfg.ScriptChecks)
 	return f, errors.Join(append(mistakes, err)...)
+}
+
+// validateKeys returns a mistake in a key of the check at path, with the file and the line of that key.
+// It leaves the other mistakes of a probe to tryServices.
+func validateKeys(s servicefile.Service, path []string, p *catalog.Probe, secretsDir string) error {
+	if p == nil {
+		return nil
+	}
+
+	err := probe.Validate(p)
+	if err == nil {
+		err = probe.CheckSecrets(secretsDir, p)
+	}
+
+	wrong, ok := errors.AsType[*probe.KeyError](err)
+	if !ok {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", s.PlaceOf(slices.Concat(path, []string{wrong.Key, wrong.Item})), err)
 }
 
 // locateMistake puts the file and the line in front of an error.

@@ -20,7 +20,7 @@ var flagTopics = map[string][]topic{
 	"server": append([]topic{{commonFlags, "config check-config node-id data-dir http-addr raft-addr gossip-addr advertise join bootstrap-expect secret-file"}}, nodeTopics...),
 	"agent": {
 		{commonFlags, "addr token-file services node advertise ttl"},
-		{"Service files", "check-config reload enable-local-script-checks"},
+		{"Service files", "check-config reload secrets-dir enable-local-script-checks"},
 		{"Containers", "docker docker-project docker-published docker-keep-listed"},
 		{"Consul API", "consul-addr consul-datacenter node-meta keep-dead"},
 		{"DNS", "dns-addr dns-zone dns-ttl dns-recursors dns-udp-size"},

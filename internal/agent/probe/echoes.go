@@ -23,10 +23,14 @@ func hideEchoes(text string, p *catalog.Probe) string {
 	secrets := slices.Concat(secretsOfURL(p.HTTP), secretsOfHeader(p.Header), []string{p.Body})
 	secrets = slices.DeleteFunc(secrets, func(secret string) bool { return len(secret) < minEcho })
 
+	return maskAll(hideQuery(text, p.HTTP), secrets)
+}
+
+// maskAll masks secrets in a text, and reorders their list.
+func maskAll(text string, secrets []string) string {
 	// A longer secret may contain a shorter one, and would not be found after it.
 	slices.SortFunc(secrets, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
 
-	text = hideQuery(text, p.HTTP)
 	for _, secret := range secrets {
 		text = strings.ReplaceAll(text, secret, masked)
 	}
@@ -68,8 +72,10 @@ func secretsOfHeader(header map[string][]string) []string {
 		}
 		for _, value := range values {
 			value = strings.TrimSpace(value)
-			secrets = append(secrets, value, value[strings.LastIndex(value, " ")+1:])
+			secrets = append(secrets, value, lastWord(value))
 		}
 	}
 	return secrets
 }
+
+func lastWord(value string) string { return value[strings.LastIndex(value, " ")+1:] }

@@ -53,8 +53,11 @@ type Network struct {
 	Lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
 	// Dial connects to an IP address and a port.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+	// SecretsDir has the files with the values of headers.
+	SecretsDir string
 
 	onHandshake func(tls.ConnectionState) error
+	resolvConf  string // replaces the file that lists the resolvers of the machine
 }
 
 // dialAllowed resolves the name itself and dials the addresses that it has checked, so that a
@@ -64,8 +67,17 @@ func (n Network) dialAllowed(ctx context.Context, network, target string) (net.C
 	if err != nil {
 		return nil, err
 	}
-	addrs, err := n.resolve(ctx, cmp.Or(host, "localhost"))
-	var allowed []string
+
+	allowed, err := n.allowedAddresses(ctx, cmp.Or(host, "localhost"), port)
+	if err != nil {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
+	}
+	return n.dialFirst(ctx, network, allowed)
+}
+
+// allowedAddresses returns the addresses of a host that a probe tries, with the port.
+func (n Network) allowedAddresses(ctx context.Context, host, port string) (allowed []string, err error) {
+	addrs, err := n.resolve(ctx, host)
 	for _, addr := range addrs {
 		// The name of a machine often has a link-local address among others.
 		if refusal := checkAddress(addr.Unmap()); refusal != nil {
@@ -75,15 +87,19 @@ func (n Network) dialAllowed(ctx context.Context, network, target string) (net.C
 		}
 	}
 	if len(allowed) == 0 {
-		return nil, &net.OpError{Op: "dial", Net: network, Err: cmp.Or[error](err, &net.AddrError{Err: "no address", Addr: host})}
-	}
-	if n.Dial == nil {
-		n.Dial = (&net.Dialer{KeepAlive: -1}).DialContext
+		return nil, cmp.Or[error](err, &net.AddrError{Err: "no address", Addr: host})
 	}
 	if len(allowed) > maxAddresses { // the last one may be of the other family
 		allowed = append(allowed[:maxAddresses-1], allowed[len(allowed)-1])
 	}
-	return n.dialFirst(ctx, network, allowed)
+	return allowed, nil
+}
+
+func (n Network) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	if n.Dial == nil {
+		n.Dial = (&net.Dialer{KeepAlive: -1}).DialContext
+	}
+	return n.Dial(ctx, network, addr)
 }
 
 func (n Network) resolve(ctx context.Context, host string) ([]netip.Addr, error) {
@@ -99,7 +115,7 @@ func (n Network) resolve(ctx context.Context, host string) ([]netip.Addr, error)
 // dialFirst returns the first connection that one of the addresses accepts, or the first error.
 func (n Network) dialFirst(ctx context.Context, network string, addrs []string) (conn net.Conn, err error) {
 	if len(addrs) == 1 {
-		return n.Dial(ctx, network, addrs[0])
+		return n.dial(ctx, network, addrs[0])
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -112,7 +128,7 @@ func (n Network) dialFirst(ctx context.Context, network string, addrs []string) 
 		var next <-chan time.Time
 		if len(addrs) > 0 {
 			go func(addr string) {
-				c, err := n.Dial(ctx, network, addr)
+				c, err := n.dial(ctx, network, addr)
 				attempts <- attempt{c, err}
 			}(addrs[0])
 			addrs, next = addrs[1:], time.After(nextAddress)

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"net/netip"
 	"net/url"
 	"strconv"
@@ -25,12 +24,6 @@ import (
 // DefaultTimeout is the timeout of a check that names none.
 const DefaultTimeout = 10 * time.Second
 
-// defaultHeader is what Consul sends. Applications match the user agent to keep checks out of their logs.
-var defaultHeader = http.Header{"User-Agent": {"Consul Health Check"}, "Accept": {"text/plain, text/*, */*"}}
-
-// otherHostHint explains the usual reason why a check with credentials fails after a redirect.
-const otherHostHint = "(after a redirect to another host, which got no header or body of the check: check the final URL instead)"
-
 // Result is the outcome of one probe.
 type Result struct{ Status, Output string }
 
@@ -40,8 +33,8 @@ func Validate(p *catalog.Probe) error {
 		return errors.New("TLSWarnDays needs a positive number, and HTTP, TCPUseTLS or GRPCUseTLS")
 	}
 	if len(p.Args) > 0 {
-		if p.Args[0] == "" || p.HTTP+p.TCP+p.GRPC != "" {
-			return errors.New("want args that begin with a program, and no http, tcp or grpc beside them")
+		if p.Args[0] == "" || p.HTTP+p.TCP+p.GRPC+p.DNS != "" {
+			return errors.New("want args that begin with a program, and no http, tcp, grpc or dns beside them")
 		}
 		return nil
 	}
@@ -49,7 +42,12 @@ func Validate(p *catalog.Probe) error {
 	if err != nil {
 		return err
 	}
-	if addr, err := netip.ParseAddr(host); err == nil {
+	if err := cmp.Or(validateConditions(p), validateHeaderFiles(p), validateDNS(p)); err != nil {
+		return err
+	}
+
+	onlyLooksUp := p.DNS != "" && p.DNSServer == ""
+	if addr, err := netip.ParseAddr(host); err == nil && !onlyLooksUp {
 		return checkAddress(addr)
 	}
 	return nil
@@ -66,9 +64,12 @@ func Host(p *catalog.Probe) (host string, isNetwork bool) {
 }
 
 func targetHost(p *catalog.Probe) (string, error) {
-	target := cmp.Or(p.HTTP, p.TCP, p.GRPC)
-	if target == "" || target != p.HTTP+p.TCP+p.GRPC {
-		return "", errors.New("want either HTTP, TCP or GRPC")
+	target := cmp.Or(p.HTTP, p.TCP, p.GRPC, p.DNS)
+	if target == "" || target != p.HTTP+p.TCP+p.GRPC+p.DNS {
+		return "", errors.New("want either HTTP, TCP, GRPC or DNS")
+	}
+	if p.DNS != "" {
+		return dnsHost(p)
 	}
 	if p.HTTP == "" {
 		grpcAddr, _, _ := strings.Cut(p.GRPC, "/")
@@ -93,14 +94,18 @@ func targetHost(p *catalog.Probe) (string, error) {
 func (n Network) Run(ctx context.Context, p *catalog.Probe, timeout time.Duration) Result {
 	timeout = cmp.Or(timeout, DefaultTimeout)
 	config := &tls.Config{ServerName: p.TLSServerName, InsecureSkipVerify: p.TLSSkipVerify, VerifyConnection: n.onHandshake}
+	began := time.Now()
+
 	var r Result
 	switch {
 	case p.TCP != "":
-		r = n.runTCP(ctx, p, timeout, config)
+		r = n.runTCP(ctx, p, timeout, config).withResponseTime(p, time.Since(began))
 	case p.GRPC != "":
-		r = n.runGRPC(ctx, p, timeout, config)
+		r = n.runGRPC(ctx, p, timeout, config).withResponseTime(p, time.Since(began))
+	case p.DNS != "":
+		r = n.runDNS(ctx, p, timeout).withResponseTime(p, time.Since(began))
 	default:
-		r = n.runHTTP(ctx, p, timeout, config)
+		r = n.runHTTP(ctx, p, timeout, config) // its response time leaves out the work on conditions
 	}
 	r.Output = catalog.CutOutput(r.Output)
 	return r
@@ -115,42 +120,6 @@ func (n Network) runTCP(ctx context.Context, p *catalog.Probe, timeout time.Dura
 		return Result{catalog.Critical, cmp.Or(errors.Unwrap(err), err).Error()}
 	}
 	return Result{catalog.Passing, kind + " connect " + p.TCP + ": Success"}
-}
-
-func (n Network) runHTTP(ctx context.Context, p *catalog.Probe, timeout time.Duration, config *tls.Config) Result {
-	method := cmp.Or(p.Method, http.MethodGet)
-	request := httpProbe(p, timeout)
-	request.Header = p.Header
-	request.PublicHeader = defaultHeader
-	request.TLS = config
-	request.Dial = n.dialAllowed
-	res, err := request.Fetch(ctx)
-	status := catalog.Critical
-	switch {
-	case res.StatusCode == 0: // otherwise the status counts, even if the body breaks off
-		return Result{status, hideEchoes(describeRequestError(err, p.HTTP), p)}
-	case res.StatusCode/100 == 2:
-		status = catalog.Passing
-	case res.StatusCode == http.StatusTooManyRequests:
-		status = catalog.Warning
-	}
-
-	outcome := hideEchoes(res.Status, p)
-	if status == catalog.Critical && res.OtherHost && (len(p.Header) > 0 || p.Body != "") {
-		outcome += " " + otherHostHint
-	}
-
-	head := fmt.Sprintf("HTTP %s %s: %s Output: ", method, hideCredentials(p.HTTP), outcome)
-	res.Body = hideEchoes(res.Body, p)
-	keep := min(len(res.Body), max(catalog.MaxOutput-len(head), 0))
-	if p.OutputMaxSize > 0 {
-		keep = min(keep, p.OutputMaxSize)
-	}
-	return Result{status, head + res.Body[len(res.Body)-keep:]}
-}
-
-func httpProbe(p *catalog.Probe, timeout time.Duration) probing.HTTP {
-	return probing.HTTP{URL: p.HTTP, Method: p.Method, Body: p.Body, FollowRedirects: !p.DisableRedirects, Timeout: timeout}
 }
 
 // Streak counts equal results in a row, for the thresholds of a check. As in Consul, the first

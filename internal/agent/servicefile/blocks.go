@@ -67,7 +67,7 @@ func shapeBlocks(n *yaml.Node) {
 	}
 	for pair := range slices.Chunk(n.Content, 2) {
 		switch foldKey(pair[0].Value) {
-		case "meta", "header", "weights", "locality":
+		case "meta", "header", "headerfiles", "weights", "locality":
 			pair[1] = mergeBlocks(pair[1])
 		case "taggedaddresses":
 			pair[1] = mergeBlocks(pair[1])

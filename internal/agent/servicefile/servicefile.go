@@ -42,7 +42,7 @@ func (s Service) PlaceOf(path []string) string {
 		for i, child := range parent.Content {
 			if parent.Kind == yaml.SequenceNode && strconv.Itoa(i) == step {
 				n, line = child, child.Line
-			} else if parent.Kind == yaml.MappingNode && i%2 == 0 && strings.EqualFold(child.Value, step) {
+			} else if parent.Kind == yaml.MappingNode && i%2 == 0 && foldKey(child.Value) == foldKey(step) {
 				n, line = parent.Content[i+1], child.Line
 			}
 		}
@@ -151,6 +151,10 @@ func (c *Contents) addFile(file string, content []byte) error {
 		c.Warnings = append(c.Warnings, file+" is not UTF-8, so some characters are lost: save the file as UTF-8")
 	}
 	for _, root := range roots {
+		if err := refuseGatus(root); err != nil {
+			return fmt.Errorf("%s:%w", file, err)
+		}
+
 		found, skipped, err := findServices(root)
 		for _, s := range found {
 			shapeBlocks(s.node)
@@ -225,6 +229,13 @@ var (
 	switchKeys = []string{"enabletagoverride", "tlsskipverify", "disableredirects", "tcpusetls", "grpcusetls", "default", "watched"}
 )
 
+var (
+	// userKeyBlocks have the user's own keys.
+	userKeyBlocks = []string{"meta", "header", "headerfiles"}
+	// listKeys take one value in place of a list.
+	listKeys = []string{"statuscodes", "bodycontains", "bodynotcontains", "bodyjson", "dnsvalues"}
+)
+
 // typeScalars gives each scalar the type that its key wants, instead of the one that YAML guesses:
 // the tag 1.10 stays that text, and the interval 10 lacks a unit instead of being nanoseconds.
 func typeScalars(n *yaml.Node, key string) {
@@ -234,12 +245,14 @@ func typeScalars(n *yaml.Node, key string) {
 	case n.Kind == yaml.MappingNode:
 		for pair := range slices.Chunk(n.Content, 2) {
 			inner := foldKey(pair[0].Value)
-			if key == "meta" || key == "header" { // these have the user's own keys
+			if slices.Contains(userKeyBlocks, key) {
 				inner = key
 			}
 			typeScalars(pair[0], "")
 			typeScalars(pair[1], inner)
-			if v := pair[1]; key == "header" && v.Kind == yaml.ScalarNode { // one value instead of a list
+
+			wantsList := key == "header" || slices.Contains(listKeys, inner)
+			if v := pair[1]; wantsList && v.Kind == yaml.ScalarNode {
 				*v = yaml.Node{Kind: yaml.SequenceNode, Content: []*yaml.Node{new(*v)}}
 			}
 		}

@@ -17,7 +17,7 @@ const (
 	MaxChecks     = 2000
 	MaxNodeChecks = 64 // without a service; a service has at most catalog.MaxChecks
 
-	// MaxProbes is the number of HTTP, TCP, gRPC and script checks, and so of the probes in flight: each check
+	// MaxProbes is the number of HTTP, TCP, gRPC, DNS and script checks, and so of the probes in flight: each check
 	// has at most one, and never waits for another to end.
 	MaxProbes    = 1000
 	MaxProbeRate = 200         // per second, by the intervals of the checks
@@ -92,7 +92,7 @@ func (s *Store) checkLimits(d *draft) error {
 	case u.checks > MaxChecks:
 		return fmt.Errorf("%w: an agent has at most %d checks: deregister some", catalog.ErrFull, MaxChecks)
 	case u.probes > MaxProbes:
-		return fmt.Errorf("%w: an agent has at most %d HTTP, TCP, gRPC and script checks: deregister some, or use TTL checks", catalog.ErrFull, MaxProbes)
+		return fmt.Errorf("%w: an agent has at most %d HTTP, TCP, gRPC, DNS and script checks: deregister some, or use TTL checks", catalog.ErrFull, MaxProbes)
 	case u.rate > MaxProbeRate*1e9:
 		return fmt.Errorf("%w: an agent runs at most %d probes per second: choose longer intervals", catalog.ErrFull, MaxProbeRate)
 	case size > MaxTotalBytes:

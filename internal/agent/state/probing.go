@@ -85,7 +85,7 @@ func (s *Store) probeInTurn(ctx context.Context, c catalog.Check) (o outcome) {
 	began := time.Now()
 	switch {
 	case s.refuses(c.Probe):
-		o.Output = "The command was not run, because no file of --services has it any more: deregister the check"
+		o.Output = describeRefusal(c.Probe)
 	case isCommand(c.Probe):
 		o.Result = s.commands.Run(ctx, c.Probe, c.Timeout)
 	default:
@@ -95,9 +95,19 @@ func (s *Store) probeInTurn(ctx context.Context, c catalog.Check) (o outcome) {
 	return o
 }
 
-// refuses reports whether p has a command that must not run.
+// refuses reports whether p has a command that must not run, or secrets that it must not send.
 func (s *Store) refuses(p *catalog.Probe) bool {
-	return isCommand(p) && (s.cfg.MayRun == nil || !s.cfg.MayRun(p.Args))
+	if len(p.Args) > 0 {
+		return s.cfg.MayRun == nil || !s.cfg.MayRun(p.Args)
+	}
+	return p.SendsSecrets() && (s.cfg.MaySendSecrets == nil || !s.cfg.MaySendSecrets(p))
+}
+
+func describeRefusal(p *catalog.Probe) string {
+	if p.SendsSecrets() {
+		return "The request with secrets was not sent, because no file of --services has it any more: deregister the check"
+	}
+	return "The command was not run, because no file of --services has it any more: deregister the check"
 }
 
 func isCommand(p *catalog.Probe) bool { return len(p.Args) > 0 }

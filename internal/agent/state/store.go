@@ -34,6 +34,8 @@ type Config struct {
 	Network probe.Network // the default is the network of the machine
 	// MayRun reports whether a check may run a command. Without it none may.
 	MayRun func(args []string) bool
+	// MaySendSecrets reports whether a probe may read its headers from files. Without it none may.
+	MaySendSecrets func(*catalog.Probe) bool
 }
 
 // Store has the records of one node. Its methods may be called concurrently.

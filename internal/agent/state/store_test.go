@@ -328,7 +328,7 @@ func TestLimits(t *testing.T) {
 		{"2000 checks", catalog.ErrFull, "*", ttl, 16, MaxChecks / 16},
 		{"16 checks", catalog.ErrInvalid, "a", ttl, 1, 16},
 		{"64 checks without", catalog.ErrFull, "", ttl, 8, MaxNodeChecks / 8},
-		{"1000 HTTP, TCP, gRPC and script", catalog.ErrFull, "*", probing(time.Minute), 10, MaxProbes / 10},
+		{"1000 HTTP, TCP, gRPC, DNS and script", catalog.ErrFull, "*", probing(time.Minute), 10, MaxProbes / 10},
 		{"200 probes per second", catalog.ErrFull, "*", probing(time.Millisecond), 10, MaxProbeRate / 10},
 		{"8 MiB", catalog.ErrFull, "*", catalog.Check{Notes: strings.Repeat("x", 47<<10)}, 1, 173},
 	} {

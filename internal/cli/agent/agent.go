@@ -59,7 +59,7 @@ func Commands() []*cobra.Command {
 
 For the whole recipe, see docs/guides/alerts.md#watch-a-url-a-port-or-a-machine.
 
-The agent also serves the Consul API to the programs of this machine, and runs their HTTP, TCP, gRPC and TTL checks. It is a client
+The agent also serves the Consul API to the programs of this machine, and runs their HTTP, TCP, gRPC, DNS and TTL checks. It is a client
 of the cluster and one node of the catalog. Its services leave every list within --ttl when the machine dies.
 If the agent has a token for its cluster, programs can register only with --consul-token-file or --insecure.
 
@@ -77,6 +77,7 @@ for a restart that nobody notices. On SIGHUP it reads --services again.`,
 	f.DurationVar(&o.KeepDead, "keep-dead", 0, "how long the machine then stays in the Consul catalog as critical, so that Prometheus keeps its targets")
 	f.StringVar(&o.Services, "services", "", "YAML, JSON or HCL file with services to register, or a directory of such files")
 	f.BoolVar(&o.ScriptChecks, "enable-local-script-checks", false, "let checks in the files of --services run commands")
+	f.StringVar(&o.SecretsDir, "secrets-dir", "", "directory with the files that checks in --services name in header_files and bearer_token_file")
 	f.BoolVar(&o.Docker.Enabled, "docker", false, "register the containers that have the label rollcall.service or rollcall.enable=true; DOCKER_HOST names the engine")
 	f.StringArrayVar(&o.Docker.Projects, "docker-project", nil, "also register all containers of this Compose project; repeatable; implies --docker")
 	f.BoolVar(&o.Docker.Published, "docker-published", false, "register the ports that containers publish on this machine, instead of their own addresses; implies --docker")
@@ -97,7 +98,7 @@ for a restart that nobody notices. On SIGHUP it reads --services again.`,
 	f.StringVar(&o.logFormat, "log-format", "text", "text or json")
 	f.BoolVar(&o.checkConfig, "check-config", false, "validate the flags and the services, and exit")
 	f.BoolVar(&o.reload, "reload", false, "have the agent at --consul-addr read its services again, and exit with the result")
-	command.RefuseEmpty(cmd, "node", "advertise", "services", "data-dir", "consul-addr", "consul-token-file", "dns-zone")
+	command.RefuseEmpty(cmd, "node", "advertise", "services", "secrets-dir", "data-dir", "consul-addr", "consul-token-file", "dns-zone")
 	return []*cobra.Command{cmd, newForceLeaveCmd()}
 }
 
@@ -134,6 +135,7 @@ func (o *options) complete() error {
 	o.Node = strings.ToLower(cmp.Or(o.Node, hostname))
 	o.Docker.Enabled = o.Docker.Enabled || o.Docker.Published || o.KeepListed || len(o.Docker.Projects) > 0
 	o.Services = flagparse.ExpandHome(o.Services)
+	o.SecretsDir = flagparse.ExpandHome(o.SecretsDir)
 	ip, notIP := netip.ParseAddr(o.Address)
 	switch {
 	case !nodeName().MatchString(o.Node):

@@ -1,6 +1,7 @@
 package probing
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -15,8 +16,11 @@ import (
 	"github.com/rollcall/rollcall/internal/sdk/transport"
 )
 
-// maxProbeBody is how many bytes of a response's body an HTTP probe reads.
+// maxProbeBody is how many bytes of a response's body an HTTP probe reads by default.
 const maxProbeBody = 64 << 10
+
+// SkipBody is the value of HTTP.MaxBody that reads no body.
+const SkipBody = -1
 
 // HTTP probes a URL. Its method Check is a Probe. It opens a new connection
 // each time, and uses no proxy.
@@ -29,6 +33,7 @@ type HTTP struct {
 	Header          http.Header // may have Host
 	PublicHeader    http.Header // defaults for Header, such as User-Agent, that follow every redirect
 	Body            string
+	MaxBody         int64         // bytes of the response's body to read, or SkipBody; the default is 64 KiB
 	FollowRedirects bool          // at most 10 requests in all
 	Timeout         time.Duration // includes redirects and the body; 0 is no limit but that of the context
 	TLS             *tls.Config   // for https; the default trusts the system's roots
@@ -40,7 +45,8 @@ type HTTP struct {
 type Response struct {
 	StatusCode int    // 0 if there was no response
 	Status     string // such as "200 OK"
-	Body       string // the first 64 KiB
+	Body       string // up to MaxBody
+	Encoded    bool   // Body still has a Content-Encoding, such as br
 	OtherHost  bool   // a redirect has left the host, so the last request had no Header and no Body
 }
 
@@ -99,6 +105,14 @@ func (p HTTP) Fetch(ctx context.Context) (Response, error) {
 		return Response{}, err
 	}
 	defer res.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(res.Body, maxProbeBody))
-	return Response{StatusCode: res.StatusCode, Status: res.Status, Body: string(body), OtherHost: redirects.left}, err
+
+	body, err := io.ReadAll(io.LimitReader(res.Body, cmp.Or(p.MaxBody, maxProbeBody)))
+	encoding := res.Header.Get("Content-Encoding") // net/http removes it if it decodes the body
+	return Response{
+		StatusCode: res.StatusCode,
+		Status:     res.Status,
+		Body:       string(body),
+		Encoded:    encoding != "" && !strings.EqualFold(encoding, "identity"),
+		OtherHost:  redirects.left,
+	}, err
 }

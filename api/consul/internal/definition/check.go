@@ -73,7 +73,7 @@ func (d checkDefinition) unsupported() string {
 
 // probes tells whether the agent would have to find out the status by itself.
 func (d checkDefinition) probes() bool {
-	return d.hasCommand() || cmp.Or(d.HTTP, d.TCP, d.GRPC, d.unsupported()) != ""
+	return d.hasCommand() || cmp.Or(d.HTTP, d.TCP, d.GRPC, d.DNS, d.unsupported()) != ""
 }
 
 func (d checkDefinition) isEmpty() bool {
@@ -100,7 +100,7 @@ func (rules Rules) complain(d checkDefinition) string {
 	case d.Interval > 0 && ttl > 0:
 		return "Interval and TTL cannot both be specified"
 	case d.probes() && d.Interval <= 0:
-		return "Interval must be > 0 for HTTP, TCP, gRPC and script checks"
+		return "Interval must be > 0 for HTTP, TCP, gRPC, DNS and script checks"
 	case !d.probes() && ttl <= 0:
 		return "TTL must be > 0 for TTL checks"
 	case d.OutputMaxSize < 0:
@@ -123,6 +123,10 @@ func (rules Rules) ParseCheck(d Check) (catalog.Check, error) {
 
 func (rules Rules) parseCheck(d checkDefinition) (catalog.Check, error) {
 	c := catalog.Check{ID: d.CheckID, Name: d.Name, Status: d.Status, Notes: d.Notes}
+	if err := rules.checkExtensions(d); err != nil {
+		return c, err
+	}
+
 	switch complaint := rules.complain(d); {
 	case complaint != "":
 		return c, invalid("Invalid check: %s", complaint)
@@ -138,6 +142,8 @@ func (rules Rules) parseCheck(d checkDefinition) (catalog.Check, error) {
 		c.Type, d.GRPC = "tcp", ""
 	case d.GRPC != "":
 		c.Type, d.Probe.GRPCUseTLS = "grpc", bool(d.GRPCUseTLS)
+	case d.DNS != "":
+		c.Type = "dns"
 	default:
 		c.Type, c.TTL, c.OutputMaxSize = "ttl", time.Duration(d.TTL), max(0, d.OutputMaxSize)
 	}

@@ -2,6 +2,7 @@ package definition
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -29,9 +30,10 @@ type serviceDefinition struct {
 
 // Registration is a valid service with its checks.
 type Registration struct {
-	Service *catalog.Service
-	Checks  []catalog.Check
-	Skipped bool // some checks were left out
+	Service    *catalog.Service
+	Checks     []catalog.Check
+	CheckPaths [][]string // for each check, the keys and indexes that lead to it in the definition
+	Skipped    bool       // some checks were left out
 }
 
 // ParseService checks a definition, and fills in its defaults. Beside a TTL check the shared node
@@ -64,15 +66,20 @@ func (rules Rules) ParseService(d *Service) (*Registration, error) {
 			id = cmp.Or(c.ID, id)
 		}
 		c.CheckID, c.Name = cmp.Or(c.CheckID, id), cmp.Or(c.Name, d.CheckName())
+		path := []string{"Check"}
+		if index := i - (len(given) - len(d.Checks)); index >= 0 {
+			path = []string{"Checks", strconv.Itoa(index)}
+		}
+
 		check, err := rules.parseCheck(c)
 		if err != nil {
-			path := []string{"Check"}
-			if index := i - (len(given) - len(d.Checks)); index >= 0 {
-				path = []string{"Checks", strconv.Itoa(index)}
+			if wrong, ok := errors.AsType[*keyError](err); ok {
+				path = append(path, wrong.path...)
 			}
 			return nil, &keyError{path: path, text: err.Error(), cause: err}
 		}
 		reg.Checks = append(reg.Checks, check)
+		reg.CheckPaths = append(reg.CheckPaths, path)
 	}
 	return reg, nil
 }
