@@ -46,6 +46,7 @@ func TestLabelsDescribeTheService(t *testing.T) {
 		},
 		{labels: web + " rollcall.network=none", want: "!correct the label rollcall.network"},
 		{labels: web + " rollcall.port=70000", want: "!want a number"},
+		{labels: web + " rollcall.check.bearer_token_file=token", want: `!unknown label "rollcall.check.bearer_token_file"`},
 		{labels: web + " rollcall.prot=80", want: `!unknown label "rollcall.prot"`},
 		{labels: web + " rollcall.enable=no", want: "!want true or false"},
 		{labels: web + " rollcall.check.tcp=example.com:80", want: "!want true or false"},

@@ -37,9 +37,9 @@ type (
 
 // Rules says which definitions a node accepts.
 type Rules struct {
-	// OnAgent allows HTTP, TCP and gRPC checks and any TTL, and refuses unknown keys.
+	// OnAgent allows HTTP, TCP, gRPC and DNS checks and any TTL, and refuses unknown keys.
 	OnAgent bool
-	inFile  bool // allows commands, too
+	inFile  bool // also allows commands, secrets and conditions on the body
 	// MinTTL and MaxTTL limit checks on the shared node, where each TTL check has a lease.
 	MinTTL, MaxTTL time.Duration
 }
