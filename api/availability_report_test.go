@@ -49,11 +49,11 @@ func TestAvailabilityReportHasWhatTheCallerSelectsAndMaySee(t *testing.T) {
 
 func TestAvailabilityReportTakesAMonthInAZone(t *testing.T) {
 	testGuarded(t, tokensOptional, func(t *testing.T, g *guardedServer) {
-		year, month, _ := time.Now().Add(-5 * time.Hour).UTC().Date()
-		until := time.Date(year, month, 1, 5, 0, 0, 0, time.UTC)
-		since := until.AddDate(0, -1, 0)
+		g.node.grantInstance("default", "api", "api-1") // in November 2026
+		since := time.Date(2026, 10, 1, 5, 0, 0, 0, time.UTC)
+		until := since.AddDate(0, 1, 0)
 
-		for _, month := range []string{"last", since.Format("2006-01")} {
+		for _, month := range []string{"last", "2026-10"} {
 			got := into[wire.AvailabilityReport](g.do("GET", reportPath+"tz=Etc/GMT+5&month="+month, "").is(200))
 			if !got.Since.Time().Equal(since) || !got.Until.Time().Equal(until) {
 				t.Errorf("%s: got %v to %v, want %v to %v", month, got.Since.Time(), got.Until.Time(), since, until)
@@ -64,7 +64,8 @@ func TestAvailabilityReportTakesAMonthInAZone(t *testing.T) {
 
 func TestAvailabilityReportSaysWhatIsWrongWithARequest(t *testing.T) {
 	testGuarded(t, tokensOptional, func(t *testing.T, g *guardedServer) {
-		inDays := func(days int) string { return time.Now().AddDate(0, 0, days).UTC().Format(time.RFC3339) }
+		g.node.grantInstance("default", "api", "api-1")
+		inDays := func(days int) string { return time.UnixMilli(wallStart).AddDate(0, 0, days).UTC().Format(time.RFC3339) }
 
 		for query, want := range map[string]string{
 			"month=2999-01":          "begins in the future",
@@ -83,7 +84,7 @@ func TestAvailabilityReportSaysWhatIsWrongWithARequest(t *testing.T) {
 			"since=" + inDays(-1) + "&until=" + inDays(-2): "since must be the earlier one",
 			strings.Repeat("name=a&", 100) + "name=b":      "at most 100",
 		} {
-			if got := into[wire.Problem](g.do("GET", reportPath+query, "").is(400)).Detail; !strings.Contains(got, want) {
+			if got := g.do("GET", reportPath+query, "").refuses(wire.CodeInvalidRequest).Detail; !strings.Contains(got, want) {
 				t.Errorf("%.40s: got %q, want it to say %q", query, got, want)
 			}
 		}

@@ -88,6 +88,9 @@ func (s *Snapshot) Pause() time.Duration {
 	return max(min(shortPause, work*shortPausePerThing), work*pausePerThing)
 }
 
+// Now returns the time of the snapshot by the leader's clock, which dates all records.
+func (s *Snapshot) Now() time.Time { return s.now.Time() }
+
 func (s *Snapshot) contentsOf(ns string) *contents {
 	if c, found := s.listed.find(ns); found {
 		return c

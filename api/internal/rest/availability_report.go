@@ -19,6 +19,11 @@ import (
 
 // GetAvailabilityReport returns the availability of all services, machines and jobs in a range.
 func (h *Health) GetAvailabilityReport(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+	res, err := h.things.resultFor(ctx, h.Service, r, 0)
+	if err != nil {
+		return exchange.Response{}, err
+	}
+
 	in := &r.Query
 	q := status.ReportQuery{
 		NS:     r.NS,
@@ -30,14 +35,9 @@ func (h *Health) GetAvailabilityReport(ctx context.Context, r *exchange.Request)
 		q.NS = ""
 	}
 
-	q.Since, q.Until = in.ReportRange(time.Now(), incident.HistoryMS*time.Millisecond)
+	q.Since, q.Until = in.ReportRange(res.value.Now(), incident.HistoryMS*time.Millisecond)
 	asCSV := in.WantsCSV()
 	if err := in.Err(); err != nil {
-		return exchange.Response{}, err
-	}
-
-	res, err := h.things.resultFor(ctx, h.Service, r, 0)
-	if err != nil {
 		return exchange.Response{}, err
 	}
 
