@@ -68,6 +68,10 @@ func (s *State) expireLease(x expiry.Expiration, stallMS uint32) bool {
 		return false
 	}
 
+	if s.leases.At(slot).IsPinged() {
+		s.countExpiredJob(new(s.leases.Copy(slot)))
+	}
+
 	s.core.NextRevision()
 	before, ended := s.endLease(slot, ending{
 		cause:     lease.CauseExpired,

@@ -1,9 +1,105 @@
 package job
 
 import (
+	"cmp"
+	"slices"
+	"time"
+
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/tables"
 )
+
+// Each run counts once, by its latest result, on the UTC day of that result. The command that stores a job's runs also
+// carries the difference that they make to the counts. It is conditional on the record, so nothing counts twice.
+//
+// A job without a record has no runs to compare. Each of its pings is a run, and the registry counts its expiry.
+
+// maxPrunedCounts limits the records that one command deletes.
+const maxPrunedCounts = 1000
+
+// tally has changes of the daily counts, oldest first.
+type tally []tables.DayRuns
+
+func (t *tally) add(at wire.Time, good, bad int64) {
+	day := int64(at) / tables.DayMS
+	i, found := slices.BinarySearchFunc(*t, day, func(d tables.DayRuns, day int64) int { return cmp.Compare(d.Day, day) })
+	if !found {
+		*t = slices.Insert(*t, i, tables.DayRuns{Day: day})
+	}
+
+	d := &(*t)[i]
+	d.Good += good
+	d.Bad += bad
+	if d.Good == 0 && d.Bad == 0 {
+		*t = slices.Delete(*t, i, i+1)
+	}
+}
+
+// addRuns counts each run n times. Missed runs share one entry, so countMisses counts those.
+func (t *tally) addRuns(runs []*run, n int64) {
+	for _, r := range runs {
+		switch {
+		case r.Result == wire.RunOK:
+			t.add(r.EndedAt, n, 0)
+		case r.hasFailedOrHung() && r.Reason != evictedReason:
+			t.add(r.EndedAt, 0, n)
+		}
+	}
+}
+
+// markCounted notes that the stored counts have all that the job has done so far.
+func (j *Job) markCounted() {
+	j.uncounted = nil
+	j.uncounted.addRuns(j.Runs, -1)
+}
+
+// countPlainPing counts the ping of a job without a record.
+func (j *Job) countPlainPing(ping *registry.Ping) {
+	if ping.Failed {
+		j.uncounted.add(j.now, 0, 1)
+	} else {
+		j.uncounted.add(j.now, 1, 0)
+	}
+}
+
+// countSkippedMisses counts the runs from Due on that were overdue at a time. A job that stays away is reported only
+// once in repeatMissMS, so these have had no report of their own. It counts no further than the next report
+// would, because the cluster itself may have been away.
+func (j *Job) countSkippedMisses(at wire.Time) (found bool) {
+	if j.Misses <= j.declaration.Tolerate || j.IsPaused() {
+		return false
+	}
+
+	last := min(at, j.deadline()) - j.grace()
+	for due := j.Due; due <= last; due = j.dueAfter(due) {
+		j.uncounted.add(at, 0, 1)
+		found = true
+	}
+	return found
+}
+
+// countMisses counts the runs that one report of a late job stands for.
+func (j *Job) countMisses(at wire.Time) {
+	if !j.countSkippedMisses(at) {
+		j.uncounted.add(at, 0, 1)
+	}
+}
+
+// changedCounts returns what the command of the job changes in its counts. Call it once, before runs are trimmed.
+func (j *Job) changedCounts() []tables.DayRuns {
+	if !j.countsRuns {
+		return nil
+	}
+
+	j.uncounted.addRuns(j.Runs, 1)
+	if len(j.uncounted) == 0 {
+		return nil
+	}
+	return j.uncounted
+}
 
 // RunCounts has the good and the bad runs of a job in a range.
 type RunCounts struct {
@@ -13,4 +109,63 @@ type RunCounts struct {
 }
 
 // CountRuns adds up the UTC days whose middle lies in a range. For today, that is the present if it is earlier.
-func CountRuns(_ ledger.View, _, _ string, _, _ wire.Time) RunCounts { return RunCounts{} }
+// It also works for a job that was retired.
+func CountRuns(view ledger.View, ns, id string, since, until wire.Time) RunCounts {
+	var history tables.RunHistory
+	var now int64
+	view(func(r *registry.Replica, mono time.Duration) {
+		history = r.Tables().RunsOf(ns, id)
+		now = r.WallNow(mono)
+	})
+	if history.Since == 0 {
+		return RunCounts{}
+	}
+
+	oldest := oldestCountedDay(now)
+	counts := RunCounts{KnownSince: wire.Time(max(history.Since, oldest*tables.DayMS))}
+	for _, d := range history.Days {
+		if d.Day >= oldest && isDayIn(d.Day, int64(since), int64(until), now) {
+			counts.Good += d.Good
+			counts.Bad += d.Bad
+		}
+	}
+	return counts
+}
+
+// presentMS is how long before the present a range may end and still reach it. Its caller has read the clock earlier.
+const presentMS = 5000
+
+func isDayIn(day, since, until, now int64) bool {
+	middle := day*tables.DayMS + tables.DayMS/2
+	if middle >= until && until >= now-presentMS { // today, before noon
+		return since <= until
+	}
+	return since <= middle && middle < until
+}
+
+func oldestCountedDay(now int64) int64 { return (now - incident.HistoryMS) / tables.DayMS }
+
+// PruneCounts returns the command that deletes the counts of jobs without a run in the history, or nil.
+func PruneCounts(view ledger.View) *registry.WriteIncidents {
+	var records []tables.Record
+	var oldest int64
+	view(func(r *registry.Replica, mono time.Duration) {
+		records = r.Tables().List(tables.RunCounts)
+		oldest = oldestCountedDay(r.WallNow(mono))
+	})
+
+	c := new(registry.WriteIncidents)
+	for _, r := range records {
+		days := tables.DecodeRunHistory(r.Value).Days
+		isOld := len(days) == 0 || days[len(days)-1].Day < oldest
+		if isOld && len(c.Records) < maxPrunedCounts {
+			c.If = append(c.If, r) // unless the job has just run again
+			c.Records = append(c.Records, tables.Record{Key: r.Key})
+		}
+	}
+
+	if len(c.Records) == 0 {
+		return nil
+	}
+	return c
+}

@@ -180,6 +180,7 @@ func (j *Job) giveUp(at wire.Time) (found *run) {
 		if len(j.Runs) == 0 || j.Runs[0].Result != wire.RunMissed || j.isBeforeRestore(j.Runs[0].EndedAt) {
 			j.add(wire.Run{Result: wire.RunMissed, StartedAt: j.Due})
 		}
+		j.countMisses(at)
 		j.Misses, j.MissedAt, found = j.Misses+1, at, j.Runs[0]
 		found.EndedAt, found.Reason = at, "missed the run that was due at "+j.format(j.Due)
 	}

@@ -69,6 +69,9 @@ type Job struct {
 	retimed   bool           // Due was computed anew, so it says nothing about a run that is due now
 	ping      *registry.Ping // nil if the lease stays as it is
 	leaves    bool
+
+	countsRuns bool  // the cluster knows core.RunCountRules
+	uncounted  tally // with the runs of the record, this is what the stored counts lack; see counts.go
 }
 
 // Load reads a job, and brings it up to date with its lease and its expectation.
@@ -79,6 +82,7 @@ func Load(view ledger.View, ns, id string) *Job {
 	var succeededAt int64
 	view(func(r *registry.Replica, mono time.Duration) {
 		j.basis, j.revision = readBasis(r, j.who), r.Revision()
+		j.countsRuns = r.Rules() >= core.RunCountRules
 		j.now, j.clusterMS = wire.Time(r.WallNow(mono)), int64(r.ClusterNow(mono))
 		if l, _ = r.Leases().Get(ns, id); l.Spec.Pinged {
 			j.leaseEnds = j.clusterMS + r.Expiry().Remaining(l.Slot, mono)
@@ -98,6 +102,7 @@ func Load(view ledger.View, ns, id string) *Job {
 	j.record, j.recorded = decode(j.basis.stored)
 	j.decodeHeartbeats(j.basis.heartbeats)
 	j.inferStandings()
+	j.markCounted()
 	restored := j.recorded && j.predatesOrigin()
 	switch {
 	case j.recorded:
@@ -121,6 +126,9 @@ func Load(view ledger.View, ns, id string) *Job {
 	wasLeased := j.Leased
 	if j.Leased = leased; wasLeased && ended {
 		j.followEnd(&end, declared)
+	}
+	if !j.recorded { // what its lease shows was counted when it happened
+		j.markCounted()
 	}
 	j.Labels = cmp.Or(j.Labels, new(j.leaseLabels))
 	j.followDeclaration()
@@ -162,6 +170,7 @@ func (j *Job) followEnd(end *lease.EndRecord, declared bool) {
 }
 
 func (j *Job) forget() {
+	j.uncounted.addRuns(j.Runs, 1) // its counts outlast it
 	j.record, j.exists, j.recorded = record{State: wire.JobWaiting, Labels: new(j.leaseLabels)}, false, false
 }
 
@@ -204,6 +213,7 @@ func (j *Job) Command(maxTTL time.Duration) *registry.WriteJob {
 	if j.Declared != nil {
 		c.Write.Limit, c.Write.LimitPerNS = 2*MaxJobs, 2*MaxJobsPerNS
 	}
+	c.Runs = j.changedCounts()
 	value := ""
 	if j.recorded {
 		j.arm(leaseCap(maxTTL))

@@ -46,6 +46,7 @@ func (r *Report) refutesFailure() bool {
 func (j *Job) Report(r Report, maxTTL time.Duration) error {
 	if j.recorded = j.recorded || !r.Plain; !j.recorded || j.foreign { // the registry refuses the ping of a foreign lease
 		j.inheritFromLeave(&r.Ping)
+		j.countPlainPing(&r.Ping)
 		j.ping, j.leaves = &r.Ping, false
 		return nil
 	}
@@ -188,6 +189,7 @@ func (j *Job) start(r *Report, known *run) error {
 
 // begin adds the run of a report as in progress.
 func (j *Job) begin(r *Report) *run {
+	j.countSkippedMisses(j.now)
 	idle := j.oldestRunning() == nil
 	run := j.add(wire.Run{ID: r.ID, Result: wire.RunRunning, Host: r.Host, StartedAt: j.now})
 	run.addOutput(r.Output)
@@ -258,6 +260,7 @@ func (j *Job) end(r *Report, run *run) {
 
 // recordResult stores a result in its run, which is new unless it is known, and moves the due time.
 func (j *Job) recordResult(r *Report, run *run, result string) *run {
+	j.countSkippedMisses(j.now - wire.Time(r.DurationMS))
 	began := j.now // for a known run, the order of j.Runs says which runs began before it
 	if run == nil || run.hasEnded() && run.Result != result {
 		run, began = j.add(wire.Run{ID: r.ID, Host: r.Host}), j.now-wire.Time(r.DurationMS)

@@ -75,4 +75,6 @@ const (
 	BudgetRules = 7 // history.Limits.EndBytes and Retention.LastSeen
 
 	SkipRules = 7 // SkipRevisions
+
+	RunCountRules = 7 // WriteJob.Runs, and the expiry of a job without a record counts as a bad run
 )

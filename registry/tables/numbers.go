@@ -17,4 +17,6 @@ const (
 	Startups      uint8 = 11 // a program that has never passed its check
 	Coverage      uint8 = 12 // for which times the incidents are complete
 	Phases        uint8 = 13 // when a subject was down without an open incident, or did not have to run
+	RunCounts     uint8 = 14 // a job's good and bad runs by day; the registry writes the values
+	Lifetimes     uint8 = 15 // since when a service, a machine or a job exists, and when it was switched off
 )

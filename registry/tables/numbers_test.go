@@ -24,6 +24,8 @@ var stored = map[string]string{
 	"Startups":      "11",
 	"Coverage":      "12",
 	"Phases":        "13",
+	"RunCounts":     "14",
+	"Lifetimes":     "15",
 }
 
 func TestNumbersKeepTheirStoredValues(t *testing.T) {

@@ -2,7 +2,7 @@
 // expectations, silences, jobs, kept drains and more. Package ledger gives them keys and values.
 //
 // The store does not read the values: their meaning and their limits are the writer's, so both can change
-// without a new rules level. None of its changes takes a revision.
+// without a new rules level. Only the counts of runs are its own. None of its changes takes a revision.
 package tables
 
 import (
