@@ -64,6 +64,8 @@ type ServiceHealth struct {
 	ObservedMS int64 `json:"observed_ms"`
 	DownMS     int64 `json:"down_ms"`
 	ExcusedMS  int64 `json:"excused_ms,omitempty"`
+	// SilencedMS is the time in outages that were planned maintenance. It is in neither ObservedMS nor DownMS.
+	SilencedMS int64 `json:"silenced_ms,omitempty"`
 	// Series has the fewest alive instances in each interval of the window, and -1 for an interval
 	// that was not observed. It is left out if every value equals Counts.Alive.
 	Series []int `json:"series,omitempty"`
@@ -107,6 +109,9 @@ type Outage struct {
 	Before int   `json:"before"`       // alive instances before it
 	Fewest int   `json:"fewest"`       // the fewest alive instances during it
 	Deaths int   `json:"deaths"`
+
+	// SilencedMS is how long it was planned maintenance.
+	SilencedMS int64 `json:"silenced_ms,omitempty"`
 }
 
 // Namespaces is the response to GET /v1/namespaces.

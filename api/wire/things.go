@@ -126,10 +126,13 @@ type Outages struct {
 	Since   Time         `json:"since"`
 	Until   Time         `json:"until"`
 	Count   int          `json:"count"`
-	TotalMS int64        `json:"total_ms"`
+	TotalMS int64        `json:"total_ms"` // without SilencedMS
 	Outages []OutageSpan `json:"outages"` // oldest first
 	Unknown []OutageSpan `json:"unknown"` // the times whose records are gone, oldest first
 	Excused []OutageSpan `json:"excused"` // the times in which it was retired or had a minimum of 0, oldest first
+
+	// SilencedMS is the part of the outages that was planned maintenance.
+	SilencedMS int64 `json:"silenced_ms,omitempty"`
 }
 
 // OutageSpan is a period of Outages.
@@ -137,4 +140,7 @@ type OutageSpan struct {
 	From     Time   `json:"from"`
 	To       Time   `json:"to,omitempty"` // absent while it lasts
 	Incident uint64 `json:"incident,omitempty"`
+
+	// SilencedMS is how long an outage was planned maintenance.
+	SilencedMS int64 `json:"silenced_ms,omitempty"`
 }

@@ -46,8 +46,8 @@ func pastOutages(past spanLog, earlier Outage) spanLog {
 	return past
 }
 
-// HasOutages reports whether the incident has had an outage. One that was silenced or reprieved counts, since that
-// only decides who is paged.
+// HasOutages reports whether the incident has had an outage. One that was silenced or reprieved is an outage too;
+// see PlannedPart.
 func (in *Incident) HasOutages() bool { return in.Outage.Since != 0 && !in.Finding.Warning }
 
 // Outages returns the outages of the incident, oldest first, and the time for which it has forgotten them.

@@ -50,6 +50,8 @@ type Phase struct {
 	// That of the instance names the Service, and that of the service names the Instance.
 	Service  string `json:"service,omitempty"`
 	Instance string `json:"instance,omitempty"`
+
+	Plan *plan `json:"plan,omitempty"` // nil unless a shortage began during a silence
 }
 
 func (p *Phase) isShortage() bool { return p.Kind == PhaseShort || p.Kind == PhaseOutage }
@@ -81,6 +83,7 @@ func (s *subject) noteDeparture(t *transition) {
 		return
 	}
 
+	s.noteLastStopped(c)
 	s.departure = noDeparture // the last instance decides, and only its change has details
 	switch d := &c.Details; {
 	case c.retires():
@@ -116,6 +119,7 @@ func (s *subject) continueShortage() {
 		return
 	}
 
+	p.Plan = s.planOfRecord(p.From)
 	if r.standsInForService() && !s.engine.isServed(r.ns, r.service) {
 		service := s.engine.subject(key{r.ns, wire.SubjectService, r.service})
 		service.shareShortage(p, s.name)
@@ -201,7 +205,7 @@ func (s *subject) followDeparture(d departure) (next int64) {
 	case d == departedForGood:
 		s.retire(s.newIdentity())
 	case d == departedByStop && s.record == nil:
-		s.beginPhase(s.newIdentity(), Phase{Kind: PhaseShort, From: s.wallNow()})
+		s.beginPhase(s.newIdentity(), Phase{Kind: PhaseShort, From: s.wallNow(), Plan: s.planOfStop()})
 		return s.now() + s.graceMS()
 	}
 	return never

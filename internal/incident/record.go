@@ -38,6 +38,7 @@ type contents struct {
 	lacks      *Lacks
 	comeback   comeback
 	serviceLog *serviceLog
+	silences   *spanLog // nil until a silence has covered the subject
 }
 
 // identity says what a record is about.

@@ -90,6 +90,7 @@ func (r *record) stored() *Incident {
 		AdoptedID:  r.adoptedID,
 		Lacks:      r.lacks.clone(),
 		ServiceLog: valueOf(r.serviceLog),
+		Silences:   valueOf(r.silences),
 		Comeback:   r.comeback,
 		Memo:       r.memo(),
 	}
@@ -176,6 +177,9 @@ func recordOf(in *Incident) *record {
 		serviceLog: new(in.ServiceLog),
 	}}
 	r.failures.unlisted = in.Unlisted
+	if len(in.Silences.Spans) > 0 {
+		r.silences = new(in.Silences)
+	}
 	return r
 }
 

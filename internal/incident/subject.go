@@ -21,6 +21,8 @@ type subject struct {
 	lacks      Lacks
 	departure  departure // since the last evaluation
 
+	lastStopped *Member // see noteLastStopped
+
 	// What people and other sources have stated.
 	declaration declaration
 	finding     *Found

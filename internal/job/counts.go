@@ -136,9 +136,10 @@ func CountRuns(view ledger.View, ns, id string, since, until wire.Time) RunCount
 const presentMS = 5000
 
 func isDayIn(day, since, until, now int64) bool {
-	middle := day*tables.DayMS + tables.DayMS/2
-	if middle >= until && until >= now-presentMS { // today, before noon
-		return since <= until
+	start := day * tables.DayMS
+	middle := start + tables.DayMS/2
+	if now < middle {
+		return since <= now && until > max(start, now-presentMS)
 	}
 	return since <= middle && middle < until
 }

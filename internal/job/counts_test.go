@@ -97,7 +97,7 @@ func (r *replica) pass(t *testing.T, d time.Duration) {
 }
 
 func (r *replica) countAll(id string) RunCounts {
-	return CountRuns(r.View, "a", id, 0, wire.Time(r.Wall))
+	return CountRuns(r.View, "a", id, 0, wire.Time(r.Wall+1))
 }
 
 func TestEachRunCountsOnce(t *testing.T) {

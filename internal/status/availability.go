@@ -20,10 +20,13 @@ func (s *Snapshot) Availability(ns, name string, w wire.Window) (a wire.Availabi
 		return a, row, false
 	}
 
-	outages := s.accountOfService(ns, svc, w).outages
+	acc := s.accountOfService(ns, svc, w)
+	outages := acc.outages
 	a = wire.Availability{Window: w, Outages: []wire.Outage{}, OutageCount: len(outages)}
 	for _, o := range slices.Backward(outages[max(0, len(outages)-wire.DefaultLimit):]) {
-		a.Outages = append(a.Outages, svc.describeOutage(o, int64(w.Until)))
+		described := svc.describeOutage(o, int64(w.Until))
+		described.SilencedMS = acc.silencedIn(o.From, min(o.To, int64(w.Until)))
+		a.Outages = append(a.Outages, described)
 	}
 	return a, s.row(ns, svc, w), true
 }
@@ -46,6 +49,7 @@ func (s *Snapshot) measure(ns string, svc *service, w wire.Window, h *wire.Servi
 	h.ObservedMS = a.observedIn(from, to)
 	h.DownMS = a.downIn(from, to)
 	h.ExcusedMS = spans.Length(a.excused, from, to)
+	h.SilencedMS = a.silencedIn(from, to)
 	h.Series = svc.series(w)
 }
 

@@ -95,6 +95,7 @@ func (s *Snapshot) accountOf(ns string, k key, since, until int64, lists ...[]*i
 type accountReader struct {
 	account
 	minZero []spans.Span
+	loud    []spans.Span // the parts of outages that some record does not call planned
 
 	key     key
 	subject wire.Subject
@@ -122,9 +123,15 @@ func (r *accountReader) readIncident(in *incident.Incident) {
 	found, forgotten := read()
 	for i := range found {
 		found[i].ID = in.ID
+		r.addOutage(found[i], in.PlannedPart(found[i]))
 	}
-	r.outages = append(r.outages, found...)
 	r.unknown = append(r.unknown, forgotten...)
+}
+
+// addOutage adds an outage with its beginning that was planned maintenance.
+func (r *accountReader) addOutage(outage, planned spans.Span) {
+	r.outages = append(r.outages, outage)
+	r.loud = append(r.loud, spans.Span{From: planned.To, To: outage.To})
 }
 
 // isNamed reports whether an incident has the name of a thing, and is not about its certificate or the like.
@@ -148,7 +155,7 @@ func (r *accountReader) readPhases(log *incident.PhaseLog) {
 		switch p.Kind {
 		case incident.PhaseOutage:
 			span.ID = p.Incident
-			r.outages = append(r.outages, span)
+			r.addOutage(span, p.PlannedPart())
 			r.firstSeen = min(r.firstSeen, span.From)
 		case incident.PhaseRetired:
 			r.excused = append(r.excused, span)
@@ -167,6 +174,7 @@ func (r *accountReader) settle(until int64) account {
 	minZero := spans.Merge(r.minZero)
 	a.outages = spans.Subtract(spans.Merge(r.outages), minZero)
 	a.outages = slices.DeleteFunc(a.outages, func(o spans.Span) bool { return o.To <= r.since || o.From > until })
+	a.silenced = spans.Subtract(a.outages, spans.Merge(r.loud))
 
 	rest := func(list []spans.Span) []spans.Span {
 		return spans.Subtract(spans.Merge(spans.Clip(list, r.since, until)), a.outages)
@@ -192,6 +200,7 @@ func (n *namespace) historyOf(k key) *wire.Outages {
 	if extra := len(a.outages) - maxSpans; extra > 0 {
 		cutAt := a.outages[extra-1].To
 		a.outages = a.outages[extra:]
+		a.silenced = spans.Clip(a.silenced, cutAt, until)
 		a.excused = spans.Clip(a.excused, cutAt, until)
 		a.unknown = spans.Merge(append(a.unknown, spans.Span{From: since, To: cutAt}))
 	}
@@ -200,14 +209,20 @@ func (n *namespace) historyOf(k key) *wire.Outages {
 		a.unknown = a.unknown[extra:]
 	}
 
+	outages := wireSpans(a.outages)
+	for i, o := range a.outages {
+		outages[i].SilencedMS = a.silencedIn(o.From, min(o.To, until))
+	}
+
 	return &wire.Outages{
-		Since:   wire.Time(since),
-		Until:   wire.Time(until),
-		Count:   len(a.outages),
-		TotalMS: a.downIn(since, until),
-		Outages: wireSpans(a.outages),
-		Unknown: wireSpans(a.unknown),
-		Excused: wireSpans(a.excused),
+		Since:      wire.Time(since),
+		Until:      wire.Time(until),
+		Count:      len(a.outages),
+		TotalMS:    a.downIn(since, until),
+		SilencedMS: a.silencedIn(since, until),
+		Outages:    outages,
+		Unknown:    wireSpans(a.unknown),
+		Excused:    wireSpans(a.excused),
 	}
 }
 

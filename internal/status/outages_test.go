@@ -64,7 +64,7 @@ func (w *world) wantHistory(about string, unit int64, want string) {
 		got = append(got, at(u.From)+"-"+at(u.To))
 	}
 
-	if text := strings.Join(got, " "); text != want || h.Count != len(h.Outages) || h.TotalMS != int64(total) {
+	if text := strings.Join(got, " "); text != want || h.Count != len(h.Outages) || h.TotalMS+h.SilencedMS != int64(total) {
 		w.Errorf("%s has %q (%d, for %d ms), want %q", about, text, h.Count, h.TotalMS, want)
 	}
 }

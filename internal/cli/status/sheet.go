@@ -342,13 +342,33 @@ func (s *sheet) addOutages() {
 		if o.To == 0 {
 			length += " so far"
 		}
+		if o.SilencedMS > 0 {
+			length += ", " + span(o.SilencedMS) + " of it silenced"
+		}
 		lines = append(lines, render.Minute(o.From)+"  "+length+prefixed(", incident ", number(o.Incident)))
 	}
 	lines = s.first(lines, maxDetails)
 
 	title := fmt.Sprintf("Outages in the last %s: %s", words.Count(int(h.Until.Time().Sub(h.Since.Time())/day), "day"), total)
+	title += uncountedTime(h)
 	if n := len(h.Unknown); n > 0 {
 		title += "; records are complete only since " + render.Minute(cmp.Or(h.Unknown[n-1].To, h.Until))
 	}
 	s.sections = append(append(s.sections, "", title), indent(lines)...)
+}
+
+// uncountedTime returns the clauses about the time that counts neither as available nor as unavailable.
+func uncountedTime(h *wire.Outages) (text string) {
+	if h.SilencedMS > 0 {
+		text += "; " + span(h.SilencedMS) + " more silenced"
+	}
+
+	var excusedMS int64
+	for _, e := range h.Excused {
+		excusedMS += int64(cmp.Or(e.To, h.Until) - e.From)
+	}
+	if excusedMS > 0 {
+		text += "; " + span(excusedMS) + " excused"
+	}
+	return text
 }
