@@ -10,6 +10,7 @@ import (
 const (
 	probeGap   = time.Second / (2 * MaxProbeRate) // the least mean time between the starts of two probes
 	probeBurst = 16                               // probes that may start at once
+	burstGaps  = (probeBurst - 1) * probeGap      // the credit that allows such a burst
 )
 
 // pacer limits the rate of probes, also when all are due at once or checks are replaced quickly. A
@@ -39,10 +40,13 @@ func (p *pacer) wait(ctx context.Context) bool {
 	case <-ctx.Done():
 		return false
 	}
-	if wait := time.Until(p.next); wait > 0 && !backoff.Sleep(ctx, wait) {
+
+	// It waits until a whole burst may start, so that the process wakes once for all of them.
+	if wait := time.Until(p.next); wait > 0 && !backoff.Sleep(ctx, wait+burstGaps) {
 		return false
 	}
-	if earliest := time.Now().Add(-(probeBurst - 1) * probeGap); p.next.Before(earliest) {
+
+	if earliest := time.Now().Add(-burstGaps); p.next.Before(earliest) {
 		p.next = earliest
 	}
 	p.next = p.next.Add(probeGap)
