@@ -9,7 +9,7 @@ alerting:
     - static_configs:
         - targets: ["localhost:9093"]
 
-# One job for each cluster, under any name. Keep the form that fits yours.
+# One job for each cluster, under any name. Keep the forms that fit yours.
 scrape_configs:
   # The port of --monitor-addr, which has no TLS and needs no token.
   - job_name: rollcall
@@ -23,3 +23,8 @@ scrape_configs:
     tls_config: {ca_file: ca.pem}
     static_configs:
       - targets: ["s1.example:7700", "s2.example:7700", "s3.example:7700"]
+
+  # The --monitor-addr of agents, for their checks. Never put them into the job of a cluster.
+  - job_name: rollcall-agents
+    static_configs:
+      - targets: ["watcher1.example:7704", "watcher2.example:7704"]

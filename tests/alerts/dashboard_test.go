@@ -100,8 +100,12 @@ func TestDashboardFollowsGrafanasModel(t *testing.T) {
 				t.Errorf("%s: refId %q, want %q", p.Title, target.RefID, want)
 			}
 			for _, s := range selector.FindAllString(target.Expr, -1) {
-				if !strings.Contains(s, `job="$job"`) {
-					t.Errorf("%s: %s mixes all clusters", p.Title, s)
+				want := `job="$job"`
+				if strings.HasPrefix(strings.TrimLeft(s, "( "), "rollcall_agent_") {
+					want = `job="$agents"`
+				}
+				if !strings.Contains(s, want) {
+					t.Errorf("%s: %s mixes all clusters, want %s", p.Title, s, want)
 				}
 			}
 		}
@@ -117,7 +121,7 @@ var (
 // replaces them. Each must return numbers with the labels that its legend shows.
 func checkDashboard(t *testing.T, m *monitor, c *cluster) {
 	d := readDashboard(t)
-	variables := strings.NewReplacer("$job", c.job, "$__rate_interval", model.Duration(scaled(time.Minute)).String())
+	variables := strings.NewReplacer("$job", c.job, "$agents", agentsJob, "$__rate_interval", model.Duration(scaled(time.Minute)).String())
 	for _, p := range d.Panels {
 		for _, target := range p.Targets {
 			expr := variables.Replace(target.Expr)

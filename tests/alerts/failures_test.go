@@ -27,7 +27,8 @@ func TestPrometheusWatchesRealClusters(t *testing.T) {
 		{"a lost majority fires and resolves", loseMajority, startCluster(t, "majority")},
 		{"a secured cluster has all that is queried", serveClients, startSecuredCluster(t, "shop/presence", dir)},
 	}
-	var clusters []*cluster
+	agents := startAgent(t)
+	clusters := []*cluster{agents}
 	for _, s := range scenarios {
 		clusters = append(clusters, s.cluster)
 	}
@@ -43,6 +44,9 @@ func TestPrometheusWatchesRealClusters(t *testing.T) {
 			})
 		})
 	}
+	running.Go(func() {
+		t.Run("an agent shows its checks and fires nothing", func(t *testing.T) { checkAgent(t, m, agents) })
+	})
 	running.Wait()
 
 	var rules struct {

@@ -64,7 +64,10 @@ func scrapeConfig(t *testing.T, alertmanager string, clusters []*cluster) string
 	var jobs []any
 	for _, c := range clusters {
 		example := examples[0]
-		if c.secured() {
+		switch {
+		case c.job == agentsJob:
+			example = examples[2]
+		case c.secured():
 			example = examples[1]
 		}
 		job := maps.Clone(example.(map[string]any))

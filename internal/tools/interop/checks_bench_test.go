@@ -53,8 +53,8 @@ func startWatchingAgent(b *testing.B, target *app) *localcluster.Process {
 	return c.startAgent(c.newAgent("m1", "--services", file)).Process
 }
 
-// startGatus starts Gatus with its defaults, which keep results in memory and connections open. It logs no
-// successful probe, and exports metrics, as the agent does.
+// startGatus starts Gatus with its defaults, which keep results in memory. As the agent does, it exports metrics,
+// and logs no successful probe.
 func startGatus(b *testing.B, target *app) *localcluster.Process {
 	host, port, err := net.SplitHostPort(clustertest.Addr(b))
 	check(b, err)
