@@ -138,6 +138,7 @@ func sharedFields(t *testing.T, records []tables.Record) map[string]any {
 		outage, _ := fields["outage"].(map[string]any)
 		delete(outage, "back_at")
 		delete(fields, "comeback") // each leader computes these
+		delete(fields, "silences") // no alert depends on it
 		incidents[r.Name] = fields
 	}
 	return incidents

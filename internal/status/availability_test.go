@@ -75,7 +75,7 @@ func TestEveryRangeHasTheSameOutages(t *testing.T) {
 		"nor an empty room":           {"work hub; join a web hub; 1m; leave a; 4m", "", "0 of 5", "stopped since 1"},
 		"the stop of a worker is one": {"work a web; 1m; leave a; 4m; work a web; 5m", "1-5", "4 of 10", "up since 5"},
 		"a clean stop is one":         {"serve a web; 1m; leave a; 4m; serve a web; 5m", "1-5", "4 of 10", "up since 5"},
-		"a silenced outage is one":    {"serve a web; silence web; 1m; fail a; 4m", "1-", "4 of 5", "down since 1"},
+		"a silenced outage is listed": {"serve a web; silence web; 1m; fail a; 4m", "1-", "0 of 1", "down since 1"},
 		"it ends before it is steady": {"serve a web; 1m; fail a; 4m; serve a web; 20s", "1-5", "4 of 5", "recovering since 5"},
 
 		"a minimum of 0 counts neither way": {
