@@ -1,12 +1,13 @@
 // The header's personal controls: the time zone, the token's role, and signing out.
 
 import { setToken } from './api.js';
+import { currentRoute, withParams } from './router.js';
 import { askForToken, store } from './store.js';
 import { html, nothing, redrawAndFocus } from './ui.js';
-import { chooseZone, usesUTC } from './words.js';
+import { LOCAL_ZONE, chooseZone, usesUTC } from './words.js';
 
 export function zonePicker() {
-  return html`<select id="zone" aria-label="Time zone" title="The local time zone is ${Intl.DateTimeFormat().resolvedOptions().timeZone}" @change=${changeZone}>
+  return html`<select id="zone" aria-label="Time zone" title="The local time zone is ${LOCAL_ZONE}" @change=${changeZone}>
     <option value="local" ?selected=${!usesUTC()}>Local time</option>
     <option value="utc" ?selected=${usesUTC()}>UTC</option>
   </select>`;
@@ -24,6 +25,10 @@ export function accountTools() {
 /** @param {Event} event */
 function changeZone(event) {
   chooseZone(/** @type {HTMLSelectElement} */ (event.target).value === 'utc' ? 'utc' : 'local');
+
+  // The choice replaces a zone that the address names.
+  if (currentRoute().params.has('tz')) history.replaceState(null, '', withParams({ tz: '' }));
+
   // "Today" and a time in the address mean other moments in the other zone, so the view is opened again.
   dispatchEvent(new HashChangeEvent('hashchange'));
   redrawAndFocus('#zone');

@@ -155,6 +155,21 @@ export async function requestWithHeaders(path, options = {}) {
 }
 
 /**
+ * Returns the body of the response as it is, or throws an ApiError. A plain link would lack the token.
+ * @param {string} path
+ * @param {Options} options
+ */
+export async function requestFile(path, options = {}) {
+  const deadline = startDeadline(options.signal, options.timeoutMs ?? REQUEST_TIMEOUT_MS);
+  try {
+    const response = await sendRequest(path, { ...options, signal: deadline.signal });
+    return await response.blob().catch(throwNoAnswer);
+  } finally {
+    deadline.end();
+  }
+}
+
+/**
  * Returns the body of the answer, or throws an ApiError. It prefers the alias of a path, unless a proxy
  * refuses that.
  * @param {string} path

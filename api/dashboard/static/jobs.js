@@ -5,7 +5,7 @@ import { formButton, mayAct } from './incident-actions.js';
 import { shortName } from './incident-words.js';
 import { limitSentences, scheduleWords } from './job-words.js';
 import { fact } from './lease-facts.js';
-import { outageStrip } from './outages.js';
+import { monthLink, outageStrip } from './outages.js';
 import { stateIcon } from './parts.js';
 import { href } from './router.js';
 import { credentialsNote, cronLine, curlCommand, nodeAddress, rollcallCommand, shellQuote, snippet } from './snippets.js';
@@ -130,10 +130,11 @@ const lastSuccess = (job) => timeWords(job.succeeded_at) || 'none known';
  * @param {Description} thing
  * @param {Job | null} job
  */
-function jobBody({ name, history }, job) {
+function jobBody(thing, job) {
+  const { name, history } = thing;
   const buttons = job && mayAct() && [actionButton(name, job.state === 'paused' ? 'Resume' : 'Pause'), actionButton(name, 'Retire')];
   return html`${buttons ? html`<div class="actions view-actions">${buttons}</div>` : nothing}
-    ${outageStrip(history)}${job ? runsAndFacts(job) : nothing}${pingSnippets(name)}`;
+    ${outageStrip(history, monthLink(thing))}${job ? runsAndFacts(job) : nothing}${pingSnippets(name)}`;
 }
 
 /** @param {string} id */

@@ -8,7 +8,7 @@ import { hostAndPort } from './snippets.js';
 import { may } from './store.js';
 import { thingHref } from './things.js';
 import { html, nothing } from './ui.js';
-import { formatCount, formatDuration, formatMoment, formatNumber } from './words.js';
+import { formatCount, formatDuration, formatMoment, formatNumber, formatPercent } from './words.js';
 
 /** @import { Contention } from './actions.js' */
 /** @import { Mailbox } from './mail.js' */
@@ -98,7 +98,7 @@ function intervalFigure(lease, intervals) {
   const summary = intervals.length
     ? `At most ${formatDuration(Math.max(...intervals))} while you watched.`
     : 'Each heartbeat adds a column.';
-  return html`${formatDuration(mean)} on average, ${Math.round((100 * mean) / lease.ttl_ms)} % of the TTL
+  return html`${formatDuration(mean)} on average, ${formatPercent(mean, lease.ttl_ms, 0)} of the TTL
     ${sampleStrip(intervals, { rule: lease.ttl_ms, ruleLabel: 'TTL', alarm, description: 'The times between heartbeats, against the TTL' })}
     <p class="note">${summary}</p>
     ${mean > alarm ? html`<p class="end">One lost heartbeat ends this lease. Renew it every ${formatDuration(lease.ttl_ms / 3)}.</p>` : nothing}`;

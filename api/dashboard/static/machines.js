@@ -1,7 +1,7 @@
 // The view Machines: the list, and the page of one machine with its services, checks and agent.
 
 import { fact } from './lease-facts.js';
-import { outageStrip } from './outages.js';
+import { monthLink, outageStrip } from './outages.js';
 import { stateIcon } from './parts.js';
 import { href } from './router.js';
 import { agentSnippet, credentialsNote } from './snippets.js';
@@ -59,7 +59,7 @@ function machineBody(route, machine) {
   const dead = state === 'dead';
   const problems = agent?.problems?.map((problem) => html`<p class="end">${problem}</p>`);
 
-  return html`${outageStrip(machine.history)}
+  return html`${outageStrip(machine.history, monthLink(machine))}
     ${partsSection(route, machine, { title: 'Services and jobs', none: dead ? 'Nothing is known to have died with it.' : 'None is known to run here.', columns: PART_COLUMNS })}
     <div class="lease-columns">
       <section aria-label="Checks"><h2>${dead || currentTrouble() ? 'Last known checks' : 'Checks'}</h2>

@@ -32,6 +32,7 @@ const loadPresence = async () => (await import('./owners.js')).openPresence;
 const VIEWS = {
   alive: openOverview,
   incidents: openIncidents,
+  availability: onDemand('Availability', async () => (await import('./availability.js')).openAvailability),
   jobs: onDemand('Jobs', async () => (await import('./jobs.js')).openJobs),
   service: openService,
   lease: onDemand('Lease', async () => (await import('./lease.js')).openLease),
@@ -70,11 +71,19 @@ function page() {
  * @returns {typeof VIEWS.jobs}
  */
 function onDemand(title, load) {
+  /** @type {typeof VIEWS.jobs | undefined} */
+  let loaded;
+
   return (viewRoute, signal) => {
+    if (loaded) return loaded(viewRoute, signal);
+
     /** @type {() => unknown} */
     let view = () => waitingView(title, null);
     load().then(
-      (open) => signal.aborted || (view = open(viewRoute, signal)),
+      (open) => {
+        loaded = open;
+        if (!signal.aborted) view = open(viewRoute, signal);
+      },
       // A browser may remember a failed import until the page is reloaded.
       () => (view = () => viewHead(title, 'This view could not be loaded. Reload the page.')),
     ).then(redraw);

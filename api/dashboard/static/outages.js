@@ -91,11 +91,17 @@ function outageList({ outages, until }) {
 }
 
 /**
+ * Returns the link to the availability report, filtered by a service, machine or job.
+ * @param {import('./thing.js').ThingRef} thing
+ */
+export const monthLink = ({ ns, kind, name }) => html`<a class="month-link" href=${href('availability', '', ns, { kind, q: name })}>By month</a>`;
+
+/**
  * Shows the history of a description. Time without records is unknown, and never counts as up. The strip begins with the records.
  * @param {Outages | undefined} history
- * @param {unknown} picker of the span
+ * @param {unknown} tools links to other spans
  */
-export function outageStrip(history, picker = nothing) {
+export function outageStrip(history, tools = nothing) {
   if (!history) return nothing;
 
   const [since, until] = [history.since, history.until].map(Date.parse);
@@ -113,7 +119,7 @@ export function outageStrip(history, picker = nothing) {
   const excuse = excusedMs ? ` For ${formatDuration(excusedMs)} it was retired or had a minimum of 0.` : '';
 
   return html`<section class="outage-strip" aria-label="Outages">
-    <header class="section-bar"><h2>Last ${DAYS} days</h2> <p title="A failure counts once it outlasts its grace period.">${found}${extent}${excuse}</p>${picker}</header>
+    <header class="section-bar"><h2>Last ${DAYS} days</h2> <p title="A failure counts once it outlasts its grace period.">${found}${extent}${excuse}</p>${tools}</header>
     <ol class="outage-days" aria-label="Days">${days.map((day) => dayCell(day, outages, unknown, excused))}</ol>
     <p class="note" aria-hidden="true">A column for each day since ${formatDate(days[0].from)}</p>
     ${outageList(history)}

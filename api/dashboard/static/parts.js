@@ -43,6 +43,32 @@ export class Reading {
 }
 
 /**
+ * Handover passes a view to its successor when only a filter or the page changes, so that its responses stay in sight.
+ * A view that is closed for longer than one turn of the event loop is forgotten.
+ * @template T
+ */
+export class Handover {
+  /** @type {{key: string, view: T} | null} */
+  #justClosed = null;
+
+  /**
+   * take returns the view that was just closed if it has the same key, or else a new one.
+   * @param {string} key
+   * @param {AbortSignal} signal closes the view
+   * @param {() => T} create
+   */
+  take(key, signal, create) {
+    const view = this.#justClosed?.key === key ? this.#justClosed.view : create();
+
+    signal.addEventListener('abort', () => {
+      this.#justClosed = { key, view };
+      queueMicrotask(() => (this.#justClosed = null));
+    });
+    return view;
+  }
+}
+
+/**
  * refusalOf waits for a request and returns its error, or null if it succeeded.
  * @param {Promise<unknown>} answer
  */

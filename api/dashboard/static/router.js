@@ -10,7 +10,7 @@ export const DEFAULT_NAMESPACE = 'default';
 
 const VIEWS = /** @type {const} */ ([
   'service', 'instances', 'lease', 'machines', 'jobs', 'locks', 'owners', 'devices', 'rooms',
-  'incidents', 'events', 'namespaces', 'search', 'mail', 'cluster', 'connect',
+  'incidents', 'availability', 'events', 'namespaces', 'search', 'mail', 'cluster', 'connect',
 ]);
 
 /** The names of locks and rooms are free text, and never become part of a request's path. */

@@ -1,13 +1,13 @@
 // The history of a service: how available it was within the chosen span, and its outages.
 
 import { now } from './api.js';
-import { outageStrip } from './outages.js';
+import { monthLink, outageStrip } from './outages.js';
 import { href } from './router.js';
 import { spanPicker, spanWords } from './span.js';
 import { unknownSince } from './store.js';
 import { serviceStrip, stripAxis } from './strip.js';
 import { contentWidth, html, nothing } from './ui.js';
-import { MINUTE_MS, formatCount, formatDuration, formatMoment, formatNumber, zoneName } from './words.js';
+import { MINUTE_MS, formatAvailability, formatCount, formatDuration, formatMoment, formatNumber, zoneName } from './words.js';
 
 /** @import { Availability, Outage } from './browse.js' */
 /** @import { Route } from './router.js' */
@@ -17,16 +17,6 @@ const DAYS = { key: '90d', name: '90 days' };
 const UNFOLDED_OUTAGES = 3;
 /** Instances that die together do so some milliseconds apart, which is not worth calling degraded. */
 const MIN_DEGRADED_MS = 1000;
-
-/**
- * Returns the available part of a time. It rounds down, so that only a time without an outage is 100 %.
- * @param {number} observedMs
- * @param {number} downMs
- */
-function formatAvailability(observedMs, downMs) {
-  if (!downMs) return '100 %';
-  return `${(Math.floor((10_000 * Math.max(0, observedMs - downMs)) / observedMs) / 100).toFixed(2)} %`;
-}
 
 /**
  * Shows the availability of a service in the overview. Its page has the same figure, and the time that it covers.
@@ -43,8 +33,8 @@ export function availabilityFigure({ observed_ms: observedMs, down_ms: downMs })
  * @param {Route} route
  */
 export function historySection({ thing, availability }, route) {
-  if (!availability) return outageStrip(thing.history);
-  const picker = spanPicker(route, DAYS);
+  if (!availability) return outageStrip(thing.history, monthLink(thing));
+  const picker = html`<div class="actions history-tools">${spanPicker(route, DAYS)}${monthLink(thing)}</div>`;
   if (route.params.get('span') === DAYS.key) return outageStrip(thing.history, picker);
 
   const { health, window, outages } = availability;

@@ -3,7 +3,7 @@
 import { poll, request } from './api.js';
 import { drainList, namedDrainReader } from './drains.js';
 import { incidentList } from './incident-list.js';
-import { Reading, viewHead, waitingView } from './parts.js';
+import { Handover, Reading, viewHead, waitingView } from './parts.js';
 import { href } from './router.js';
 import { historySection } from './service-availability.js';
 import { InstanceList } from './service-instances.js';
@@ -28,8 +28,8 @@ import { capitalize, formatCount } from './words.js';
 const MAX_INCIDENTS = 5;
 const DRAINS_EVERY_MS = 2000;
 
-/** @type {ServiceView | null} The view that was closed in this turn of the event loop. */
-let justClosed = null;
+/** @type {Handover<ServiceView>} */
+const handover = new Handover();
 
 /**
  * A change of the span, a filter or the page keeps the old responses in sight until the new ones
@@ -40,11 +40,7 @@ let justClosed = null;
 export function openService(route, signal) {
   if (!route.id) return openServiceless(route, signal);
 
-  const view = justClosed?.route.id === route.id && justClosed.route.ns === route.ns ? justClosed : new ServiceView(route);
-  signal.addEventListener('abort', () => {
-    justClosed = view;
-    queueMicrotask(() => (justClosed = null));
-  });
+  const view = handover.take(JSON.stringify([route.ns, route.id]), signal, () => new ServiceView(route));
   pollView(signal, 'news of this service', (turn) => view.read(route, turn));
   poll(signal, DRAINS_EVERY_MS, (turn) => view.drains.update(view.readDrains(route.ns, turn)));
   return () => view.render();

@@ -11,7 +11,7 @@ import { html, nothing, redraw } from './ui.js';
 /** @import { Route, View } from './router.js' */
 
 /** @type {View[]} */
-const TABS = ['alive', 'machines', 'jobs', 'locks', 'owners', 'incidents', 'events', 'mail', 'cluster'];
+const TABS = ['alive', 'machines', 'jobs', 'locks', 'owners', 'incidents', 'availability', 'events', 'mail', 'cluster'];
 
 /** @type {Partial<Record<View, View>>} The tab of each view that has none of its own. */
 const TAB_OF = { service: 'alive', instances: 'alive', lease: 'alive', devices: 'owners', rooms: 'owners' };

@@ -135,11 +135,19 @@ function filters({ total, states }, chosen, text) {
     return html`<a href=${withParams({ state, cursor: '' })} aria-current=${state === chosen ? 'true' : nothing}>${words}</a>`;
   };
 
-  /** @param {{target: HTMLInputElement}} change */
-  const narrow = ({ target }) => (location.hash = withParams({ q: withoutIsolates(target.value).trim(), prefix: '', cursor: '' }));
-
   return html`<div class="actions thing-filters">
     <div class="spans" role="group" aria-label="State">${choices.map(link)}</div>
-    <input aria-label="Filter by name" placeholder="Filter by name" .value=${text} @change=${narrow} />
+    ${nameFilter(text)}
   </div>`;
+}
+
+/**
+ * Returns the input for the parameter "q" of the address.
+ * @param {string} text
+ */
+export function nameFilter(text) {
+  /** @param {{target: HTMLInputElement}} change */
+  const narrow = ({ target }) => (location.hash = withParams({ q: withoutIsolates(target.value).trim(), prefix: '', cursor: '', page: '' }));
+
+  return html`<input aria-label="Filter by name" placeholder="Filter by name" .value=${text} @change=${narrow} />`;
 }

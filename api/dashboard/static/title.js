@@ -22,7 +22,7 @@ const HIDDEN_EVERY_MS = 30_000;
 /** @type {Record<View, string>} */
 export const VIEW_NAMES = {
   alive: 'Services', incidents: 'Incidents', jobs: 'Jobs', service: 'No service', lease: 'Instance', events: 'Events', locks: 'Locks', owners: 'Presence',
-  machines: 'Machines', instances: 'Instances', devices: 'Devices', rooms: 'Rooms',
+  machines: 'Machines', instances: 'Instances', devices: 'Devices', rooms: 'Rooms', availability: 'Availability',
   namespaces: 'Namespaces', search: 'Find', mail: 'Mail', cluster: 'Cluster', connect: 'Connect',
 };
 

@@ -9,6 +9,8 @@ export { ref } from './third_party/lit-html/directives/ref.js';
 export { repeat } from './third_party/lit-html/directives/repeat.js';
 
 const COPIED_MS = 2000;
+/** Some browsers read a file only after the user has confirmed its download. */
+const KEEP_FILE_MS = 60_000;
 
 const phoneQuery = matchMedia('(max-width: 600px)');
 const motionQuery = matchMedia('(prefers-reduced-motion: reduce)');
@@ -19,6 +21,7 @@ let frame = 0;
 let timer = 0;
 let timerDue = Infinity;
 let pageWidth = document.body.clientWidth;
+let printing = false;
 let copied = { text: '', outcome: '', until: 0 };
 
 /** @type {(value: unknown) => unknown} */
@@ -38,6 +41,7 @@ export const svg = withVisibleText(lit.svg);
 
 export const isPhone = () => phoneQuery.matches;
 export const reducedMotion = () => motionQuery.matches;
+export const isPrinting = () => printing;
 
 /** Returns the width between the page's margins, which --margin in base.css sets. */
 export const contentWidth = () => Math.max(200, Math.min(1344, pageWidth - (isPhone() ? 32 : 96)));
@@ -51,6 +55,14 @@ export function mountPage(template) {
   }).observe(document.body);
   document.addEventListener('visibilitychange', redraw);
   matchMedia('(prefers-color-scheme: dark)').addEventListener('change', redraw);
+  addEventListener('beforeprint', () => setPrinting(true));
+  addEventListener('afterprint', () => setPrinting(false));
+  redrawNow();
+}
+
+/** @param {boolean} value */
+function setPrinting(value) {
+  printing = value;
   redrawNow();
 }
 
@@ -134,6 +146,20 @@ export async function copyText(text) {
 export function copyButton(text, label = 'Copy', className = 'link') {
   const justCopied = copied.text === text && performance.now() < copied.until;
   return html`<button type="button" class=${className} @click=${() => copyText(text)}>${justCopied ? copied.outcome : label}</button>`;
+}
+
+/**
+ * Hands a file to the browser's downloads.
+ * @param {string} name
+ * @param {Blob} content
+ */
+export function saveFile(name, content) {
+  const link = document.createElement('a');
+  link.href = URL.createObjectURL(content);
+  link.download = name;
+  link.click();
+
+  setTimeout(() => URL.revokeObjectURL(link.href), KEEP_FILE_MS);
 }
 
 /** @param {string} text a command, shown with a button that copies it */

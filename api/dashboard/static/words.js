@@ -23,6 +23,25 @@ export const formatNumber = (number) => numberFormat.format(number);
  */
 export const formatCount = (count, noun, plural = `${noun}s`) => `${formatNumber(count)} ${count === 1 ? noun : plural}`;
 
+/**
+ * Returns "99.95 %". It rounds down, so that only the whole is 100 %.
+ * @param {number} part
+ * @param {number} whole
+ */
+export function formatPercent(part, whole, decimals = 2) {
+  if (part === whole) return '100 %';
+
+  const scale = 10 ** decimals;
+  return `${(Math.floor((100 * scale * part) / whole) / scale).toFixed(decimals)} %`;
+}
+
+/**
+ * Returns the available part of a time.
+ * @param {number} observedMs
+ * @param {number} downMs
+ */
+export const formatAvailability = (observedMs, downMs) => formatPercent(Math.max(0, observedMs - downMs), observedMs);
+
 let utc = false;
 try {
   utc = localStorage.getItem(ZONE_KEY) === 'utc';
@@ -31,6 +50,11 @@ try {
 }
 
 export const usesUTC = () => utc;
+
+/** The name of the browser's zone, such as "Europe/Berlin". */
+export const LOCAL_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+export const chosenZone = () => (utc ? 'UTC' : LOCAL_ZONE);
 
 /** @param {'local' | 'utc'} zone */
 export function chooseZone(zone) {
