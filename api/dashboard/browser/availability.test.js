@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { register, registerAndFail } from './clients.js';
+import { evict, register, registerAndFail } from './clients.js';
 import { openTab } from './fixture.js';
-import { eventually, startBackdatedNode, startCluster, startDev } from './nodes.js';
+import { eventually, runCommand, startBackdatedNode, startCluster, startDev } from './nodes.js';
 
 /** @import { Step } from './nodes.js' */
 /** @import { Tab } from './tab.js' */
@@ -130,6 +130,23 @@ test('Availability counts the runs of a job, and downloads with the token and un
   await page.route(/format=csv/, (route) => route.fulfill({ status: 502, body: 'Bad Gateway' }));
   await tab.button('Download CSV').click();
   await tab.expectText('[role=alert]', /^Nothing was downloaded\. .*502/);
+});
+
+test('an outage during a silence is shown apart, and lowers no percentage', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  await register(node, 'web-1');
+  await runCommand('expect', 'service', 'web', '--grace=1s', '--addr', node.url);
+  await node.request('POST', '/v1/silences', { match: 'service', name: 'web', for_ms: HOUR_MS });
+  await evict(node, 'web-1');
+
+  await tab.visit('#/service/web', /^web is down$/);
+  await tab.expectText('.availability', /^Available 100 % .* it was down during a silence\. That time does not count\. Down .*, silenced/);
+  await link(tab, '90 days').click();
+  await tab.expectText('.outage-strip', /1 outage, silenced\..* it was down during a silence\..* not over yet, silenced$/);
+
+  await link(tab, 'By month').click();
+  await tab.expectText('[data-name=web] :is([data-label=Available], [data-label=Outages], [data-label=Down], [data-label=Silenced])', /^100 % 0 [\d.]+ m?s$/);
 });
 
 test('Availability sorts, filters and prints 10,000 things after one request', async (t) => {

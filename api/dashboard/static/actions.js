@@ -6,6 +6,7 @@ import { mayAct } from './incident-actions.js';
 import { Modal } from './modal.js';
 import { may, store } from './store.js';
 import { announce, html, nothing, redrawAndFocus, render } from './ui.js';
+import { isWatcher, plainName } from './watched.js';
 import { formatDuration, isLive, quote } from './words.js';
 
 /** @import { Lease } from './wire.js' */
@@ -28,7 +29,7 @@ export function leaseActions(instance) {
   const mayDrain = may('lease:drain', id) || may('lease:renew', id);
   /** @type {Action[]} */
   const actions = [];
-  if (mayDrain && state === 'alive') actions.push('drain');
+  if (mayDrain && state === 'alive' && !isWatcher(instance)) actions.push('drain');
   if ((mayDrain || mayAct()) && state === 'draining') actions.push('undo');
   if (may('lease:evict', id) && isLive(instance)) actions.push('evict');
   const offered = actions.filter((action) => !store.blocked?.has(ACTIONS[action].button));
@@ -110,7 +111,8 @@ class Confirmation extends Modal {
       readContention(lease, signal),
     ]);
     const warnings = [];
-    if (peers?.alive.length === 1 && peers.alive[0].id === id) warnings.push(`It is the last healthy instance of ${service}.`);
+    const role = isWatcher(lease) ? 'watcher' : 'instance';
+    if (peers?.alive.length === 1 && peers.alive[0].id === id) warnings.push(`It is the last healthy ${role} of ${plainName(service)}.`);
     if (children?.alive.length) warnings.push('Its children end with it.');
     if (lock && !evicts) warnings.push(`It keeps its place at the lock ${lock.name}.`);
     else if (lock?.holds) {
@@ -173,7 +175,7 @@ class Confirmation extends Modal {
         'A drain keeps work away while this lease lasts; to keep it away for good, stop the program.',
     }[action];
     render(html`<h2 id="confirmation-title">${verb} ${id}?</h2>
-      <p class="soft">Namespace <b>${this.ns}</b>${service ? html`, service <b>${service}</b>` : nothing}</p>
+      <p class="soft">Namespace <b>${this.ns}</b>${service ? html`, service <b>${plainName(service)}</b>` : nothing}</p>
       <p>${effect}</p>
       <div role="status">
         ${warnings?.map((warning) => html`<p><b>${warning}</b></p>`) ?? (obsolete ? nothing : html`<p class="soft">Checking what depends on it…</p>`)}

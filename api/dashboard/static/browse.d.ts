@@ -55,6 +55,7 @@ export interface Outage {
   from: string;
   to?: string;
   down_ms: number;
+  silenced_ms?: number;
   before: number;
   fewest: number;
   deaths: number;

@@ -19,6 +19,7 @@ export interface ServiceHealth {
   observed_ms: number;
   down_ms: number;
   excused_ms?: number;
+  silenced_ms?: number;
   series?: number[];
   instances?: Instance[];
   thing: Thing;

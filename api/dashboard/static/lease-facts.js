@@ -8,6 +8,7 @@ import { hostAndPort } from './snippets.js';
 import { may } from './store.js';
 import { thingHref } from './things.js';
 import { html, nothing } from './ui.js';
+import { plainName } from './watched.js';
 import { formatCount, formatDuration, formatMoment, formatNumber, formatPercent } from './words.js';
 
 /** @import { Contention } from './actions.js' */
@@ -30,7 +31,7 @@ export function leaseFacts(lease, { current, intervals, lock, mailbox, thing }) 
   const entries = Object.entries(meta ?? {});
   return html`<dl class="facts">
       ${fact('Address', hostAndPort({ address, port }))}
-      ${fact('Service', service && html`<a href=${href('service', service)}>${service}</a>`)}
+      ${fact('Service', service && html`<a href=${href('service', service)}>${plainName(service)}</a>`)}
       ${fact('Job', (certificate ?? lease).pinged && html`<a href=${href('jobs', lease.id)}>Schedule and runs</a>`)}
       ${fact('Tags', tags?.length && tags.map((tag) => html`<span class="lease-tag">${tag}</span> `))}
       ${fact('Owner', owner && html`<a href=${href('owners', owner)}>${owner}</a>`)}

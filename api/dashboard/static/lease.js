@@ -19,6 +19,7 @@ import { pollView } from './sync.js';
 import { kindHref, noticeSentence, reasonWords, stateMark, statePredicate } from './things.js';
 import { INCIDENTS_PER_PAGE } from './title.js';
 import { html, nothing, redraw, reducedMotion, svg } from './ui.js';
+import { isWatcher, plainName } from './watched.js';
 import { capitalize, endOf, formatCount, formatDuration, formatMoment, isDeath, joinWords, shortHoldReason, stateName, stateOfLease } from './words.js';
 
 /** @import { Instances } from './browse.js' */
@@ -127,7 +128,7 @@ class LeaseView {
   async readIncidents(signal) {
     const { id, ns, lease } = this;
     if (lease.error?.status === 400) return;
-    const filters = [{ subject: id }, { service: lease.value?.service }];
+    const filters = [{ subject: id }, { service: plainName(lease.value?.service ?? '') }];
     await this.incidents.update(Promise.all(filters.map((filter) => request('v1/incidents', { query: { ns, limit: INCIDENTS_PER_PAGE, ...filter }, signal }))));
   }
 
@@ -148,8 +149,8 @@ class LeaseView {
 
     const service = this.lease.value?.service ?? thing?.service;
     return html`<p class="crumbs soft belongs">
-      ${service ? kindAndLink({ kind: 'service', name: service }) : html`<a href=${kindHref('instance')}>Instances</a>`}
-      ${thing ? html`/ instance ${stateMark(thing)}` : nothing}
+      ${service ? html`Service <a href=${href('service', service)}>${plainName(service)}</a>` : html`<a href=${kindHref('instance')}>Instances</a>`}
+      ${thing ? html`/ ${isWatcher({ service }) ? 'watcher' : 'instance'} ${stateMark(thing)}` : nothing}
       ${thing?.machine ? `on ${thing.machine}` : nothing}
     </p>`;
   }
@@ -346,6 +347,7 @@ function stateSentence(lease, state) {
         ? `Its lease expires in ${formatDuration(lease.expires_in_ms)} unless a heartbeat comes.`
         : 'Its TTL is over, and the leader has yet to decide.';
     case 'critical':
+      if (isWatcher(lease)) return `Its check of ${plainName(lease.service)} fails.`;
       return 'Its health check fails, so it gets no new work until the check passes.';
     case 'draining':
       return `It keeps its lease, but gets no new work. ${lease.pinged ? pingSentence(lease) : ''}`;

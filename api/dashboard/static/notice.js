@@ -8,6 +8,7 @@ import { href } from './router.js';
 import { hostAndPort } from './snippets.js';
 import { currentTrouble, partOfTTLLeft, shownState, store } from './store.js';
 import { copyButton, html, nothing } from './ui.js';
+import { isWatcher, plainName } from './watched.js';
 import {
   certificateSentence, copiedSentence, formatDuration, formatInFull, formatMoment, isDeath, isLive, liveStateName, quote, shortHoldReason, stateName,
 } from './words.js';
@@ -40,7 +41,11 @@ export function instanceSentence(instance, copied = false) {
   if (state === 'held') {
     return `${id} is held. Its TTL has passed, but the cluster holds it instead of ending it: ${shortHoldReason(instance.held_reason ?? '')}.`;
   }
-  if (state === 'critical') return `${id} is unhealthy, and gets no new work: its check fails${instance.check?.output ? `: ${quote(instance.check.output)}` : ''}.`;
+  if (state === 'critical') {
+    const output = instance.check?.output ? `: ${quote(instance.check.output)}` : '';
+    if (isWatcher(instance)) return `${id} sees ${plainName(instance.service)} fail${output}.`;
+    return `${id} is unhealthy, and gets no new work: its check fails${output}.`;
+  }
   const ttl = ttlMs ? `, with a TTL of ${formatDuration(ttlMs)}` : '';
   const death = instance.periods.findLast(({ cause }) => isDeath(cause));
   const past = death?.to ? ` It last died at ${copied ? formatInFull(death.to) : formatMoment(death.to, now())}.` : '';

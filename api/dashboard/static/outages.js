@@ -70,13 +70,29 @@ function dayCell(day, outages, unknown, excused) {
 }
 
 /**
+ * Returns ", silenced", or ", silenced for 5 min" if the outage outlasted its silence, or ''.
+ * @param {number | undefined} silencedMs
+ * @param {number} lengthMs of the outage
+ */
+export function silencedRemark(silencedMs, lengthMs) {
+  if (!silencedMs) return '';
+  return silencedMs < lengthMs ? `, silenced for ${formatDuration(silencedMs)}` : ', silenced';
+}
+
+/** @param {number | undefined} silencedMs */
+export const silencedSentence = (silencedMs) =>
+  (silencedMs ? `For ${formatDuration(silencedMs)} it was down during a silence. That time does not count.` : '');
+
+/**
  * @param {OutageSpan} outage
  * @param {string} until
  */
-function outageItem({ from, to, incident }, until) {
-  const length = formatDuration(Date.parse(to ?? until) - Date.parse(from));
+function outageItem({ from, to, incident, silenced_ms: silencedMs }, until) {
+  const lengthMs = Date.parse(to ?? until) - Date.parse(from);
+  const length = formatDuration(lengthMs);
   const start = formatMoment(from, Date.parse(until));
-  const words = to ? `${length} from ${start}` : `${length} since ${start}, ${currentTrouble() ? 'not over when last known' : 'not over yet'}`;
+  const period = to ? `${length} from ${start}` : `${length} since ${start}, ${currentTrouble() ? 'not over when last known' : 'not over yet'}`;
+  const words = period + silencedRemark(silencedMs, lengthMs);
   return html`<li>${incident ? html`<a href=${href('incidents', String(incident))}>${words}</a>` : words}</li>`;
 }
 
@@ -113,13 +129,14 @@ export function outageStrip(history, tools = nothing) {
   const days = daysBetween(unknown[1]?.from <= since ? unknown[1].to : since, until);
 
   const unknownMs = covered({ from: since, to: until }, unknown);
-  const found = history.count ? `${formatCount(history.count, 'outage')}, ${formatDuration(history.total_ms)} in total.` : 'No outage.';
+  const total = history.total_ms || !history.silenced_ms ? `${formatDuration(history.total_ms)} in total` : 'silenced';
+  const found = history.count ? `${formatCount(history.count, 'outage')}, ${total}.` : 'No outage.';
   const extent = unknownMs ? ` Records cover ${formatDuration(until - since - unknownMs)}; the rest is unknown.` : '';
   const excusedMs = covered({ from: since, to: until }, excused);
   const excuse = excusedMs ? ` For ${formatDuration(excusedMs)} it was retired or had a minimum of 0.` : '';
 
   return html`<section class="outage-strip" aria-label="Outages">
-    <header class="section-bar"><h2>Last ${DAYS} days</h2> <p title="A failure counts once it outlasts its grace period.">${found}${extent}${excuse}</p>${tools}</header>
+    <header class="section-bar"><h2>Last ${DAYS} days</h2> <p title="A failure counts once it outlasts its grace period.">${found}${extent}${excuse} ${silencedSentence(history.silenced_ms)}</p>${tools}</header>
     <ol class="outage-days" aria-label="Days">${days.map((day) => dayCell(day, outages, unknown, excused))}</ol>
     <p class="note" aria-hidden="true">A column for each day since ${formatDate(days[0].from)}</p>
     ${outageList(history)}

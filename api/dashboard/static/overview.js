@@ -24,6 +24,7 @@ import { readThings } from './thing-list.js';
 import { noticeSentence, stateLook } from './things.js';
 import { INCIDENTS_PER_PAGE, readHealth } from './title.js';
 import { html, isPhone, nothing, repeat } from './ui.js';
+import { leaseServiceOf } from './watched.js';
 import { formatCount, formatMoment, formatNumber, isDead } from './words.js';
 
 /** @import { Namespaces, Overview, ServiceHealth, Status } from './health.js' */
@@ -219,10 +220,15 @@ function statusFilter(overview, chosen) {
   /** @param {Status} status */
   const isOffered = (status) => overview.statuses[status] > (status === 'recovered' ? notRecovered : 0);
 
+  // The node counts a service that nobody watches as stopped.
+  const hasUnknown = overview.services.some(({ thing }) => thing.state === 'unknown');
+  /** @param {Status} status */
+  const nameOf = (status) => (status === 'stopped' && hasUnknown ? 'stopped or unknown' : STATUS_NAMES[status]);
+
   const statuses = STATUSES.filter((status) => isOffered(status) || status === chosen);
   return html`<div class="spans status-filter" role="group" aria-label="Services shown">
     ${link('', serviceTotal(overview) === 1 ? 'service' : 'services', serviceTotal(overview))}
-    ${statuses.map((status) => link(status, STATUS_NAMES[status], overview.statuses[status]))}
+    ${statuses.map((status) => link(status, nameOf(status), overview.statuses[status]))}
   </div>`;
 }
 
@@ -253,7 +259,8 @@ const isUp = ({ status, thing }) => status === 'ok' && thing.state === 'up';
  * @param {Instance[]} ids
  * @param {boolean} small
  */
-function linesOf({ service, counts }, ids, small) {
+function linesOf({ thing, counts }, ids, small) {
+  const service = leaseServiceOf(thing);
   const lines = ids.filter((instance) => instance.service === service && (instance.periods.length || counts.missing || !isDead(instance)));
   if (small && !isPhone() && ids.length > MAX_WIDE_LINES) return lines.filter((line) => line.state !== 'left' || line.id === selection.openId);
   if (!isPhone() || ids.length <= 12) return lines;

@@ -12,6 +12,7 @@ import { spanStart } from './span.js';
 import { shownState } from './store.js';
 import { contentWidth, html, nothing, redraw, repeat } from './ui.js';
 import { withoutIsolates } from './visible.js';
+import { isWatcher } from './watched.js';
 import { LIVE, formatCount, formatNumber, isDead, isLive, liveStateName, quote, stateName, zoneName } from './words.js';
 
 /** @import { Instance, Instances } from './browse.js' */
@@ -70,6 +71,10 @@ export class InstanceList {
     return this.route.params.get('state') || this.defaultFilter;
   }
 
+  get #listsWatchers() {
+    return isWatcher({ service: this.route.id });
+  }
+
   async #countEndedChildren() {
     const opened = this.page.value?.instances.find(({ id }) => id === selection.openId);
     if (!opened || isLive(opened) || opened.id === this.#ended.parent) return;
@@ -105,8 +110,10 @@ export class InstanceList {
 
   render() {
     const { value, error } = this.page;
-    return html`<section class="instances" aria-label="Instances">
-      <header class="section-bar"><h2>Instances</h2>${stateFilter(this.#filter, value?.states ?? {})}${tagFilter(this.route, value?.instances ?? [])}</header>
+    const title = this.#listsWatchers ? 'Watchers' : 'Instances';
+
+    return html`<section class="instances" aria-label=${title}>
+      <header class="section-bar"><h2>${title}</h2>${stateFilter(this.#filter, value?.states ?? {})}${tagFilter(this.route, value?.instances ?? [])}</header>
       ${value && error?.status !== 400 ? this.#table(value) : html`<p class="list-empty soft">${error ? errorSentence(error) : 'Loading…'}</p>`}
     </section>`;
   }
@@ -121,7 +128,7 @@ export class InstanceList {
     const scale = windowScale(window, room - idWidth);
     return html`<div class=${contentWidth() >= WIDE ? '' : 'stacked'} .style=${`--id: ${idWidth}px; --line-width: ${scale.width}px`}>
         <div class="axis instance-axis" aria-hidden="true">
-          <span>${zoneName()}</span>${axisLabels(scale)}<span class="row-details"><span>State</span><span>Address</span><span>Tags</span></span>
+          <span>${zoneName()}</span>${axisLabels(scale)}<span class="row-details"><span>State</span><span>${this.#listsWatchers ? nothing : 'Address'}</span><span>Tags</span></span>
         </div>
         ${this.#rows(instances, { idWidth, scale })}
       </div>
@@ -237,7 +244,8 @@ function tagFilter({ params }, instances) {
 }
 
 /** @param {Route} route */
-function noInstances({ params }) {
-  if ((params.get('state') ?? 'all') === 'all' && !params.get('tag')) return html`<p class="list-empty soft">It has had no instance in this time.</p>`;
-  return html`<p class="list-empty soft">No instance matches. <a href=${withParams({ state: 'all', tag: '', page: '' })}>Show all</a></p>`;
+function noInstances({ id: service, params }) {
+  const noun = isWatcher({ service }) ? 'watcher' : 'instance';
+  if ((params.get('state') ?? 'all') === 'all' && !params.get('tag')) return html`<p class="list-empty soft">It has had no ${noun} in this time.</p>`;
+  return html`<p class="list-empty soft">No ${noun} matches. <a href=${withParams({ state: 'all', tag: '', page: '' })}>Show all</a></p>`;
 }

@@ -4,6 +4,7 @@ import { request } from './api.js';
 import { readThingOf } from './drains.js';
 import { href } from './router.js';
 import { kindHref, thingHref } from './things.js';
+import { isWatcher, plainName } from './watched.js';
 
 /** @import { Route } from './router.js' */
 /** @import { Thing } from './thing.js' */
@@ -28,6 +29,7 @@ export async function locateService(route, signal) {
   const { things } = await request('v1/things', { query: { ns, name, kind: 'service,room' }, signal });
   if (things.some(({ kind }) => kind === 'service')) return '';
   if (things.length) return thingHref(things[0]);
+  if (isWatcher({ service: name })) return href('service', plainName(name), ns, Object.fromEntries(route.params));
 
   const [jobs, { instances: [lease] }] = await Promise.all([
     countJobs(route, signal),

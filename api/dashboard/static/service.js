@@ -15,6 +15,7 @@ import { statusWords } from './summary.js';
 import { pollView } from './sync.js';
 import { reasonWords, stateLook, statePredicate } from './things.js';
 import { html, nothing } from './ui.js';
+import { leaseServiceOf, plainName } from './watched.js';
 import { capitalize, formatCount } from './words.js';
 
 /** @import { Availability } from './browse.js' */
@@ -99,7 +100,7 @@ class ServiceView {
     }
 
     route = fitSpan(route, this.#earliest);
-    const query = { ns: route.ns, service: route.id, state: 'ended', limit: 1 };
+    const query = { ns: route.ns, service: plainName(route.id), state: 'ended', limit: 1 };
     const [value] = await Promise.all([
       this.standing.update(readStanding(route, signal)),
       this.ended.update(request('v1/incidents', { query, signal })),
@@ -110,7 +111,7 @@ class ServiceView {
     // The dead come first in the list, and would bury the living of a service that has replaced them.
     const counts = value.availability?.health.counts;
     if (counts?.missing || !counts?.alive) this.instances.defaultFilter = 'all';
-    return (await this.instances.read(route, signal)) ?? this.ended.failure;
+    return (await this.instances.read({ ...route, id: leaseServiceOf(value.thing) }, signal)) ?? this.ended.failure;
   }
 
   render() {
@@ -125,7 +126,7 @@ class ServiceView {
       ${viewHead(headline(thing), lead(value, ended?.total ?? 0))}
       ${incidentList(thing.incidents, MAX_INCIDENTS)}
       ${drainList(this.drains.value?.filter((drain) => drain.thing?.service === route.id) ?? [])}
-      ${historySection(value, route)} ${this.instances.render()} ${lookups(route.id)}
+      ${historySection(value, route)} ${this.instances.render()} ${thing.watched ? nothing : lookups(route.id)}
     </div>`;
   }
 }
@@ -164,7 +165,7 @@ function lead({ thing, availability, jobs }, ended) {
 
   return html`${incident ? nothing : [begun, reason ? html`<span class="service-reason">${capitalize(reasonWords(thing))}</span>.` : nothing]}
     ${jobs ? html`It has <a href=${href('jobs', '', ns, { service })}>${formatCount(jobs, 'job')}</a>.` : nothing}
-    ${ended ? html`See <a href=${href('incidents', '', ns, { show: 'ended', service })}>${formatCount(ended, 'ended incident')}</a>.` : nothing}`;
+    ${ended ? html`See <a href=${href('incidents', '', ns, { show: 'ended', service: plainName(service) })}>${formatCount(ended, 'ended incident')}</a>.` : nothing}`;
 }
 
 /** @param {Route} route */

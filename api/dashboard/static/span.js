@@ -56,7 +56,7 @@ export function fitSpan(route, time) {
  */
 export function knownSince(services, window) {
   if (window.kept_since) return 0;
-  return Date.parse(window.until) - Math.max(...services.map((health) => health.observed_ms + (health.excused_ms ?? 0)));
+  return Date.parse(window.until) - Math.max(...services.map((health) => health.observed_ms + (health.excused_ms ?? 0) + (health.silenced_ms ?? 0)));
 }
 
 /**

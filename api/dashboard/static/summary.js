@@ -207,16 +207,29 @@ function lossWords({ deaths, recovered_from: cause = '', last_death: death }) {
 }
 
 /**
+ * Returns "watched by 2 agents, of which 1 sees it fail". A watcher that is held or draining reports nothing.
+ * @param {Counts} counts
+ */
+function watcherWords({ alive, critical }) {
+  if (!alive && !critical) return 'watched by no agent';
+
+  const watched = `watched by ${formatCount(alive + critical, 'agent')}`;
+  if (!alive || !critical) return watched;
+  return `${watched}, of which ${currentTrouble() ? `${formatNumber(critical)} saw` : formatCount(critical, 'sees', 'see')} it fail`;
+}
+
+/**
  * Returns the counts of a service, with what it went through, or the reason and the end of its hold.
  * @param {ServiceHealth} health
  * @param {Instance[]} lines
  */
 export function serviceWords(health, lines = []) {
-  const { service, status, counts, deaths, down_ms: downMs } = health;
+  const { service, status, counts, deaths, thing, down_ms: downMs } = health;
   const none = `none ${be(1)} ${status === 'stopped' && !liveTotal(counts) ? 'left' : 'up'}`;
-  const words = [counts.alive ? '' : none, liveWords(counts), lackWords(counts.missing, deaths, lines)].filter(Boolean).join(', ');
+  const instances = [counts.alive ? '' : none, liveWords(counts), lackWords(counts.missing, deaths, lines)].filter(Boolean).join(', ');
+  const words = thing.watched ? watcherWords(counts) : instances;
   if (status === 'recovered') return `${words}, after ${lossWords(health)}${downMs ? `; unavailable for ${formatRoughly(downMs)}` : ''}`;
-  if (!counts.held || currentTrouble()) return words;
+  if (!counts.held || thing.watched || currentTrouble()) return words;
   const holds = store.cluster?.protection.holds?.filter(({ ns }) => ns === store.ns) ?? [];
   const hold = holds.find((entry) => entry.service === service) ?? holds.find((entry) => !entry.service);
   const reason = hold?.reason ?? lines.find(({ state }) => state === 'held')?.held_reason;

@@ -7,6 +7,7 @@ export interface ThingRef {
   kind: string;
   name: string;
   state?: string;
+  watched?: boolean;
 }
 
 export interface Thing extends ThingRef {
@@ -64,6 +65,7 @@ export interface Outages {
   until: string;
   count: number;
   total_ms: number;
+  silenced_ms?: number;
   outages: OutageSpan[];
   unknown: OutageSpan[];
   excused: OutageSpan[];
@@ -73,4 +75,5 @@ export interface OutageSpan {
   from: string;
   to?: string;
   incident?: number;
+  silenced_ms?: number;
 }
