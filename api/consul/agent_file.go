@@ -41,6 +41,17 @@ func (f *FileService) Checks() []catalog.Check { return f.reg.Checks }
 // PathOfCheck returns the keys and indexes that lead to one of the checks that ParseFileService has found.
 func (f *FileService) PathOfCheck(index int) []string { return f.reg.CheckPaths[index] }
 
+// SaysWatched returns the value of the key watched, and whether the service has it.
+func (f *FileService) SaysWatched() (watched, given bool) {
+	if f.reg.Watched == nil {
+		return false, false
+	}
+	return *f.reg.Watched, true
+}
+
+// SetWatched says whether the service is watched. Call it before Service and ApplyTo.
+func (f *FileService) SetWatched(watched bool) { f.reg.Service.Watched = watched }
+
 // AddCheck adds a check that ParseFileCheck has returned.
 func (f *FileService) AddCheck(c catalog.Check) {
 	f.reg.Checks, f.CheckIDs = append(f.reg.Checks, c), append(f.CheckIDs, c.ID)

@@ -78,6 +78,8 @@ func (s *Server) UpdateNode(hr *http.Request, ns, node string, given wire.NodeUp
 	if err := s.catchUp(ctx); err != nil {
 		return wire.NodeState{}, err
 	}
+	s.gateWatched(n.records)
+
 	// The last round finds nothing to do. It sees what an older request wrote before the fence stood.
 	for {
 		plan, err := n.plan()
@@ -100,6 +102,18 @@ func (s *Server) UpdateNode(hr *http.Request, ns, node string, given wire.NodeUp
 			return wire.NodeState{}, fmt.Errorf("%w: %w", api.ErrOverloaded, err)
 		case err != nil && !errors.Is(err, errConflict):
 			return wire.NodeState{}, err
+		}
+	}
+}
+
+// gateWatched makes ordinary services of the watched ones until every node knows their rules.
+func (s *Server) gateWatched(records map[string]*catalog.Record) {
+	var rules uint32
+	s.node.View(func(r *registry.Replica, _ time.Duration) { rules = r.Rules() })
+
+	for _, r := range records {
+		if r.IsWatched() && rules < core.WatchedRules {
+			r.Service.Watched = false
 		}
 	}
 }

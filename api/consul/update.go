@@ -199,6 +199,9 @@ func (u *update) planServiceLease() {
 	if node != nil {
 		host = node.Node.Address
 	}
+	if r.IsWatched() { // it does not run there, so the checks and the maintenance of the machine say nothing of it
+		node = nil
+	}
 	r.Drained = r.IsCritical() || node.IsCritical()
 	g := u.newGrant(u.public(), r.Service.LeaseSpec(host), main.TTL)
 	if r.OperatorDrain {

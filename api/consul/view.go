@@ -112,6 +112,9 @@ func describeCheck(r *storedRecord) *instance {
 // describeInstance returns the instance of an id with the lease l, or nil if there is none.
 func (m *mirror) describeInstance(id string, l *lease.Lease) *instance {
 	r := m.shownRecord(catalog.ServicePrefix + id)
+	if r != nil && r.IsWatched() && (l == nil || catalog.IsMarked(l)) {
+		return nil
+	}
 	if r == nil && catalog.IsMarked(l) && strings.HasPrefix(l.Spec.Parent.ID, catalog.MachineID("")) {
 		return nil // its machine has ended, and the lease has not followed yet
 	}

@@ -12,6 +12,9 @@ type ThingRef struct {
 	Kind  string `json:"kind"`
 	Name  string `json:"name"`            // as its user wrote it
 	State string `json:"state,omitempty"` // one word; absent in an incident that has ended
+
+	// Watched marks a service that runs elsewhere, and that agents only probe.
+	Watched bool `json:"watched,omitempty"`
 }
 
 // Thing is something that a user runs or serves, with its state.
@@ -32,7 +35,7 @@ type Thing struct {
 	// Cause is the thing whose trouble explains this one's, such as the machine with which a service has died.
 	Cause *ThingRef `json:"cause,omitempty"`
 
-	ID      string `json:"id,omitempty"`    // the lease of a machine, or the key of a lock
+	ID      string `json:"id,omitempty"`    // the lease of a machine, the key of a lock, or the service of the leases that watch a service
 	Label   string `json:"label,omitempty"` // the name in a person's profile
 	Service string `json:"service,omitempty"`
 	Machine string `json:"machine,omitempty"`

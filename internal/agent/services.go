@@ -171,6 +171,8 @@ func readServices(cfg Config) (f files, err error) {
 			mistakes = append(mistakes, fmt.Errorf("%s: service_id is %q: want the id of a service in these files", c.place, c.serviceID))
 		}
 	}
+	mistakes = append(mistakes, f.markWatched(describeMachine(cfg.Node, cfg.Address)))
+
 	f.commands, err = f.findCommands(cfg.ScriptChecks)
 	return f, errors.Join(append(mistakes, err)...)
 }

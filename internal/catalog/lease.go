@@ -33,6 +33,10 @@ func IsMarked(l *lease.Lease) bool {
 // limits of a lease.
 func (s *Service) LeaseSpec(host string) lease.Spec {
 	spec := lease.Spec{Service: LeaseService(s.Service), Address: cmp.Or(s.Address, host), Port: s.DefaultPort(), Meta: []lease.Pair{marker}}
+	if s.Watched {
+		spec = lease.Spec{Service: WatchersOf(spec.Service), Meta: spec.Meta}
+	}
+
 	for _, tag := range s.Tags {
 		if len(spec.Tags) < wire.MaxTags && IsText(tag, wire.MaxTag) && !slices.Contains(spec.Tags, tag) {
 			spec.Tags = append(spec.Tags, tag)

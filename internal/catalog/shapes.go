@@ -47,6 +47,7 @@ type Service struct {
 	EnableTagOverride bool
 	Locality          Locality `json:",omitzero"`
 	Datacenter        string   `json:",omitempty"`
+	Watched           bool     `json:",omitempty"` // only an agent's file can say so; see watched.go
 	Indexes
 }
 

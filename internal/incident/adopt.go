@@ -12,7 +12,7 @@ import (
 // SubjectOf returns the subject that the failures of a lease are charged to, unless its id is expected.
 func SubjectOf(id string, l Lease) wire.Subject {
 	if k, member := groupOf("", id, l); member {
-		return wire.Subject{Kind: k.kind, Name: k.name}
+		return k.subject()
 	}
 	switch {
 	case l.Kind == lease.Machine:
@@ -43,6 +43,7 @@ func FromWire(w *wire.Incident) *Incident {
 
 	about := valueOf(w.Thing)
 	in.Device = about.Kind == thing.Device
+	in.Watched = about.Watched
 	in.Addressed = about.Kind == thing.Instance && w.Subject.Kind == wire.SubjectJob
 	if about.Kind == thing.Lock && about.Name != w.Subject.Name {
 		in.LockName = about.Name
@@ -69,7 +70,7 @@ func FromWire(w *wire.Incident) *Incident {
 // after the replay and Expect. The subject needs as many healthy instances as it has now and lacking more, but at
 // most in.Wanted if that is set. Failures without a stamp are news. After Start, the engine chooses the ID.
 func (e *Engine) Adopt(in *Incident, lacking int) {
-	s := e.subject(keyOf(in.NS, in.Subject))
+	s := e.subject(in.key())
 	if s.record != nil {
 		return
 	}

@@ -11,7 +11,7 @@ func (in *Incident) Advice() string {
 	if in.IsOpen() && in.IsAboutRuns() {
 		return in.Failures[0].Advice
 	}
-	return cmp.Or(in.adviseOnStop(), in.adviseOnMinimum())
+	return cmp.Or(in.adviseOnStop(), in.adviseOnMinimum(), in.describeUnwatched())
 }
 
 // IsAboutRuns reports whether the subject is a job that has had a bad run. Such an incident lists one failure.

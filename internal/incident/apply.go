@@ -159,6 +159,9 @@ func (s *subject) follow(t *transition) {
 	if t.stopsLast {
 		s.noteStop(t)
 	}
+	if s.policy().watched {
+		s.followWatcher(t)
+	}
 	s.noteDeparture(t)
 	s.followCheck(t, had)
 	s.followAbsence(t)

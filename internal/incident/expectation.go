@@ -22,23 +22,45 @@ func (e *Engine) Expect(x wire.Expectation, current Lease) {
 		x.Min = 1
 	}
 
-	s := e.subject(keyOf(x.NS, x.Subject))
+	s := e.holderOfExpectation(x.NS, x.Subject)
+	if s == nil {
+		s = e.subject(keyOf(x.NS, x.Subject))
+	}
 	if p.statedHealth {
 		s.setHealthy(current.State == Healthy)
 	}
 
-	d := &s.declaration
+	d := s.declaration
 	d.expected = &x
 	d.since = e.clockAt(x.CreatedAt)
 	d.overdue = x.CreatedAt == 0 && !e.started
+	s.declare(d)
 
-	if p.takesMinimum {
-		e.censuses.attach(s)
-	}
 	if p.singleID {
 		s.countAsDevice(&Change{NS: s.ns, ID: s.name, After: current}, nil)
 	}
 	s.touch()
+}
+
+// holderOfExpectation returns the subject that has the expectation of a name, or would have it. It may be nil.
+func (e *Engine) holderOfExpectation(ns string, about wire.Subject) *subject {
+	watched := e.subjects[watchedKey(ns, about.Name)]
+	if about.Kind == wire.SubjectService && watched != nil && watched.isExpected() {
+		return watched
+	}
+	return e.subjects[keyOf(ns, about)]
+}
+
+func (s *subject) declare(d declaration) {
+	s.declaration = d
+	if s.kind == wire.SubjectService {
+		s.engine.censuses.attach(s)
+	}
+}
+
+func (s *subject) undeclare() {
+	s.declaration.expected = nil
+	s.engine.censuses.detach(s)
 }
 
 // DeclaredUntil says that the calls of Expect and Withdraw show the expectations of a time, which may be ahead of the
@@ -47,13 +69,12 @@ func (e *Engine) DeclaredUntil(at wire.Time) { e.declarationsReadAt = e.clockAt(
 
 // Withdraw deletes an expectation.
 func (e *Engine) Withdraw(ns string, about wire.Subject) {
-	s := e.subjects[keyOf(ns, about)]
+	s := e.holderOfExpectation(ns, about)
 	if s == nil {
 		return
 	}
 
-	s.declaration.expected = nil
-	e.censuses.detach(s)
+	s.undeclare()
 	s.countAsDevice(&Change{}, nil)
 
 	if policyOf(about.Kind).judgedByRuns && s.record != nil && s.record.hidden {

@@ -118,6 +118,14 @@ type key struct{ ns, kind, name string }
 
 func (k key) clone() key { return key{strings.Clone(k.ns), k.kind, strings.Clone(k.name)} }
 
+// subject returns the subject of a group's key.
+func (k key) subject() wire.Subject {
+	if k.kind == SourceWatched {
+		return wire.Subject{Kind: wire.SubjectService, Name: k.name}
+	}
+	return wire.Subject{Kind: k.kind, Name: k.name}
+}
+
 func keyOf(ns string, s wire.Subject) key {
 	switch s.Kind {
 	case wire.SubjectMachine:
@@ -129,8 +137,8 @@ func keyOf(ns string, s wire.Subject) key {
 }
 
 func (in *Incident) key() key {
-	if in.Finding.Source != "" {
-		return key{in.NS, in.Finding.Source, in.Subject.Name}
+	if id := in.identity(); id.source() != "" {
+		return key{in.NS, id.source(), in.Subject.Name}
 	}
 	return keyOf(in.NS, in.Subject)
 }
@@ -143,10 +151,13 @@ func LeaseID(s wire.Subject) string {
 	return ""
 }
 
-// serviceKey returns the key of a service, or the zero key if the name is empty.
+// serviceKey returns the key of the service of a lease, or the zero key if the name is empty.
 func serviceKey(ns, name string) key {
 	if name == "" {
 		return key{}
+	}
+	if name, isWatched := catalog.CutWatched(name); isWatched {
+		return watchedKey(ns, name)
 	}
 	return key{ns, wire.SubjectService, name}
 }

@@ -10,6 +10,7 @@ import (
 //	any --the minimum is 0--> min_0 --another minimum--> none
 //	none --dismissal, quiet stop--> short --grace period--> outage
 //	short, outage --the subject returns--> none
+//	any --no watcher reports--> unwatched --a watcher reports--> none
 //	any --nothing is left to wait for--> retired --it runs, or is declared--> none
 
 const (
@@ -100,6 +101,10 @@ func (s *subject) noteDeparture(t *transition) {
 // retirement, unless an expectation, a failing check or a job's schedule remains.
 func (s *subject) continueShortage() {
 	r := s.record
+	if s.isUnwatched() {
+		s.departure = departedForGood
+		return
+	}
 	if current := s.phase(); current.isShortage() || current.Kind == PhaseMinZero || r.finding.Warning {
 		return
 	}
@@ -150,8 +155,11 @@ func (s *subject) followPhase() (next int64) {
 	departure := s.departure
 	s.departure = noDeparture
 
-	if s.kind == wire.SubjectService && s.scalesToZero() {
+	if s.policy().takesMinimum && s.scalesToZero() {
 		s.enterMinZero()
+		return never
+	}
+	if s.followUnwatchedPhase(departure) {
 		return never
 	}
 

@@ -14,8 +14,8 @@ const (
 	// MaxPhases limits the phases of a log.
 	MaxPhases = 50
 
-	// Retirements begin a log only within Config.MaxOpen and Config.MaxOpenPer. Dismissals and declarations may exceed
-	// those limits by this factor.
+	// Retirements begin a log only within Config.MaxOpen and Config.MaxOpenPer. Dismissals, declarations and lost
+	// watchers may exceed those limits by this factor.
 	spareLogFactor = 3
 
 	// logSweepMS is the time between two searches for logs that are too old.
@@ -26,7 +26,7 @@ const (
 type PhaseLog struct {
 	NS      string       `json:"ns"`
 	Subject wire.Subject `json:"subject"`
-	Source  string       `json:"source,omitempty"` // of the subject's findings
+	Source  string       `json:"source,omitempty"` // of the subject's findings, or SourceWatched
 
 	Phases    []Phase   `json:"phases"`              // oldest first; a log without any is to be deleted
 	Forgotten wire.Time `json:"forgotten,omitempty"` // phases up to this time may be missing
@@ -52,6 +52,9 @@ func (l *PhaseLog) key() key {
 }
 
 func (l *PhaseLog) identity() identity {
+	if l.Source == SourceWatched {
+		return identity{ns: l.NS, subject: l.Subject, watched: true}
+	}
 	return identity{ns: l.NS, subject: l.Subject, finding: Finding{Source: l.Source}}
 }
 
@@ -91,7 +94,7 @@ func (l *PhaseLog) with(p Phase) *PhaseLog {
 func (l *PhaseLog) isOver(since wire.Time) bool {
 	last := l.Phases[len(l.Phases)-1]
 	if last.To == 0 {
-		return last.Kind == PhaseRetired && last.From < since
+		return (last.Kind == PhaseRetired || last.Kind == PhaseUnwatched) && last.From < since
 	}
 	return last.To < since
 }
@@ -124,7 +127,7 @@ func (ls *phaseLogs) put(l *PhaseLog) {
 // admits reports whether a namespace may have another log, which begins with a phase.
 func (ls *phaseLogs) admits(cfg *Config, ns string, p *Phase) bool {
 	factor := 1
-	if p.Incident != 0 || p.Kind == PhaseMinZero {
+	if p.Incident != 0 || p.Kind == PhaseMinZero || p.Kind == PhaseUnwatched {
 		factor = spareLogFactor
 	}
 	return ls.perNS[ns] < factor*cfg.MaxOpenPer && len(ls.logs) < factor*cfg.MaxOpen
@@ -188,11 +191,11 @@ func (s *subject) beginPhase(id identity, p Phase) {
 
 	log.NS = id.ns
 	log.Subject = id.subject
-	log.Source = id.finding.Source
+	log.Source = id.source()
 	e.writeLog(log.with(p))
 }
 
-// endPhase ends the present phase of the subject, if it has one. A shortage within its grace period leaves no trace.
+// endPhase ends the present phase of the subject, if it has one.
 func (s *subject) endPhase(at wire.Time) {
 	e, p := s.engine, s.phase()
 	if p.Kind == "" {
@@ -200,7 +203,7 @@ func (s *subject) endPhase(at wire.Time) {
 	}
 
 	log := s.phaseLog().withoutCurrent()
-	if p.Kind != PhaseShort && at > p.From {
+	if p.leavesTrace(at) {
 		p.To = at
 		log = log.with(p)
 	}
@@ -209,6 +212,15 @@ func (s *subject) endPhase(at wire.Time) {
 	if service := e.subjects[key{s.ns, wire.SubjectService, p.Service}]; service != nil {
 		service.touch()
 	}
+}
+
+// leavesTrace reports whether a phase that ends at a time is kept. A shortage within its grace period is not, and
+// neither is the restart of a watcher.
+func (p *Phase) leavesTrace(end wire.Time) bool {
+	if p.Kind == PhaseUnwatched {
+		return end >= p.From+briefMS
+	}
+	return p.Kind != PhaseShort && end > p.From
 }
 
 // replacePhase changes the present phase.

@@ -32,10 +32,14 @@ type policy struct {
 	// judgedByRuns says that the subject lacks nothing between its runs. A tolerated run is no shortage, one success
 	// resets the tolerance, and a clean leave retires the subject.
 	judgedByRuns bool
+	// watched says that the members are watchers; see watched.go.
+	watched bool
 }
 
 var (
 	servicePolicy = policy{takesMinimum: true, mustBecomeSteady: true, keepsSize: true, hasServers: true, hasFailedStarts: true}
+
+	watchedPolicy = policy{takesMinimum: true, mustBecomeSteady: true, watched: true}
 
 	// A lock may have no further user, so a vacant one is down only if it is expected.
 	lockPolicy = policy{needsDeclaration: true}
@@ -71,6 +75,8 @@ func policyOf(kind string) policy {
 	switch kind {
 	case wire.SubjectService:
 		return servicePolicy
+	case SourceWatched:
+		return watchedPolicy
 	case wire.SubjectLock:
 		return lockPolicy
 	case wire.SubjectInstance, wire.SubjectMachine:
@@ -111,7 +117,7 @@ func (in *Incident) HasMembers() bool {
 
 // canHaveOutage reports whether the subject has an outage once it has been short for the grace period.
 func (in *Incident) canHaveOutage() bool {
-	if in.stoppedWithAgent() {
+	if in.stoppedWithAgent() || in.IsOnlyUnwatched() {
 		return false
 	}
 	return in.Declared || !policyOf(in.Subject.Kind).needsDeclaration

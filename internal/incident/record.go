@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 // record is an incident as the engine works on it. stored.go converts it to and from an Incident.
@@ -32,6 +33,9 @@ type contents struct {
 	requests requests
 	stop     *stop // nil unless the last server was stopped
 
+	unwatched     bool         // see subject.isUnwatched
+	leftUnwatched *serviceList // of a machine
+
 	adoptedID  uint64 // see Incident.AdoptedID
 	counts     counts
 	counted    counted
@@ -50,6 +54,23 @@ type identity struct {
 	device    bool
 	lockName  string
 	addressed bool
+	watched   bool
+}
+
+// source returns the kind in the key of a finding or of a watched service, and "" for any other subject.
+func (id *identity) source() string {
+	if id.watched {
+		return SourceWatched
+	}
+	return id.finding.Source
+}
+
+// subjectOfLeases returns the subject with the name that its leases have.
+func (id *identity) subjectOfLeases() wire.Subject {
+	if id.watched {
+		return wire.Subject{Kind: wire.SubjectService, Name: catalog.WatchersOf(id.subject.Name)}
+	}
+	return id.subject
 }
 
 // counts is what the last evaluation has counted.
@@ -94,6 +115,7 @@ func (s *subject) minimumHasRisen() bool { return s.record.counts.wanted < s.min
 // refreshCounts brings the counts of the record up to date.
 func (s *subject) refreshCounts() {
 	s.record.counts = counts{healthy: s.count(), wanted: s.wanted(), declared: s.minimum() > 0}
+	s.record.unwatched = s.isUnwatched()
 }
 
 // refreshIdentity copies the kind and the name of the subject to its record.
@@ -132,12 +154,12 @@ func (id *identity) learnRole(l *loss) {
 
 // newIdentity returns the identity with which a record of the subject begins.
 func (s *subject) newIdentity() identity {
-	id := identity{ns: s.ns, subject: wire.Subject{Kind: s.kind, Name: s.name}, finding: s.nodeWarning}
+	id := identity{ns: s.ns, subject: s.key.subject(), finding: s.nodeWarning, watched: s.kind == SourceWatched}
 
 	switch machine := machineOf(s.name); {
 	case s.kind == wire.SubjectInstance && machine != "":
 		id.subject = wire.Subject{Kind: wire.SubjectMachine, Name: machine}
-	case s.kind == wire.SubjectService:
+	case id.subject.Kind == wire.SubjectService:
 		id.service = s.name
 	case len(s.lacks.Absent) > 0:
 		id.service = s.lacks.Absent[0].Service
@@ -203,10 +225,15 @@ func (r *record) reveal() {
 
 // drop removes the record of the subject without a trace.
 func (s *subject) drop() {
+	s.engine.changes.drop(s.record)
+	s.detach()
+}
+
+// detach undoes attach.
+func (s *subject) detach() {
 	e, r := s.engine, s.record
 	s.record = nil
 
-	e.changes.drop(r)
 	e.serviceWatches.remove(s)
 	e.capacity.countListed(-len(r.failures.all()))
 	e.capacity.account(s)

@@ -44,6 +44,8 @@ func (s *subject) endsWork(c *Change) bool {
 	}
 
 	switch {
+	case s.policy().watched:
+		return false
 	case w.hasLostServer() && !c.Before.Pinged: // no run does the work of a failed server
 		return false
 	case s.policy().hasServers: // an instance that serves an address, or that drains first, was stopped

@@ -57,6 +57,8 @@ func (s *subject) required() int {
 	switch {
 	case r == nil || r.warning.isFinishing():
 		return 0
+	case s.policy().watched:
+		return s.requiredWatchers()
 	case s.requiresServer():
 		return 1
 	case !r.warning.hasFailures():

@@ -16,12 +16,14 @@ import (
 //
 // That record is all that the cluster remembers of the service. So its dismissal retires the service.
 
-// stop is the clean stop of a service's last server. Records share it, so it is replaced and never changed.
+// stop is the clean stop of a service's last server, or last watcher. Records share it, so it is replaced and never changed.
 type stop struct {
 	Server Failure `json:"server"` // as the incident lists it after the grace period
 	At     int64   `json:"at"`     // by the engine's clock
 	// WithAgent says that the agent of the server's machine has stopped cleanly too, as in a reboot. That is only a warning.
 	WithAgent bool `json:"with_agent,omitempty"`
+	// Warned says that the grace period after the stop of a last watcher is over.
+	Warned bool `json:"warned,omitempty"`
 }
 
 // mayLoseLastServer reports whether a change of one of its leases can leave the service without a server.
@@ -100,7 +102,9 @@ func describeStop(f *Failure, d *Details) string {
 func (in *Incident) IsStopped() bool { return in.Stop != nil && !in.Declared && in.Memo.Count == 0 }
 
 // stoppedWithAgent reports whether the incident is only a warning, because the last server has left with its agent.
-func (in *Incident) stoppedWithAgent() bool { return in.IsStopped() && in.Stop.WithAgent }
+func (in *Incident) stoppedWithAgent() bool {
+	return in.IsStopped() && (in.Stop.WithAgent || in.Watched)
+}
 
 // adviseOnStop names the two commands that end the incident of a service which was stopped on purpose. It is "" for any other.
 func (in *Incident) adviseOnStop() string {
@@ -110,6 +114,10 @@ func (in *Incident) adviseOnStop() string {
 
 	id := strconv.FormatUint(cmp.Or(in.AdoptedID, in.ID), 10)
 	retire := words.Command("incidents dismiss", in.NS, id)
+	if in.Watched {
+		return "Start an agent that watches it. If it needs no watcher any more, retire it (" + retire + ")."
+	}
+
 	scale := words.Command("expect service", in.NS, in.Subject.Name, "--min", "0")
 	return "If it was stopped for good, retire it (" + retire + "). If it scales to zero, say so (" + scale + ")."
 }

@@ -63,6 +63,10 @@ func (r *record) stored() *Incident {
 		Device:    r.device,
 		LockName:  r.lockName,
 		Addressed: r.addressed,
+		Watched:   r.watched,
+
+		Unwatched:     r.unwatched,
+		LeftUnwatched: valueOf(r.leftUnwatched),
 
 		Outcome:   r.ending.outcome,
 		EndedAt:   r.ending.at,
@@ -169,6 +173,9 @@ func recordOf(in *Incident) *record {
 		requests: in.requests(),
 		stop:     in.Stop,
 
+		unwatched:     in.Unwatched,
+		leftUnwatched: new(in.LeftUnwatched),
+
 		adoptedID:  in.AdoptedID,
 		counts:     counts{healthy: in.Healthy, wanted: in.Wanted, declared: in.Declared},
 		counted:    m.counted(),
@@ -203,6 +210,7 @@ func (in *Incident) identity() identity {
 		device:    in.Device,
 		lockName:  in.LockName,
 		addressed: in.Addressed,
+		watched:   in.Watched,
 	}
 }
 

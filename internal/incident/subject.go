@@ -18,6 +18,7 @@ type subject struct {
 	steadiness steadiness
 	checks     checks
 	deploys    deploys
+	watchers   watchers
 	lacks      Lacks
 	departure  departure // since the last evaluation
 
@@ -89,7 +90,7 @@ func (s *subject) forgetIfIdle() (next int64) {
 // isInUse reports whether the subject has anything to remember besides its previous incident.
 func (s *subject) isInUse() bool {
 	switch {
-	case s.record != nil, s.isDirty, s.checks.any(), s.phase().Kind != "":
+	case s.record != nil, s.isDirty, s.checks.any(), s.watchers.reporting > 0, s.phase().Kind != "":
 		return true
 	case s.finding != nil: // it has ended, or else it would have a record
 		return false

@@ -28,6 +28,10 @@ type takeovers [loopTakeovers]takeover
 
 // causeOf returns the failure that the end of a lease is, or "".
 func (e *Engine) causeOf(c *Change) string {
+	if c.Before.isWatcher() {
+		return ""
+	}
+
 	e.suspects.follow(c)
 	if c.End >= Expired {
 		return wire.IncidentDied

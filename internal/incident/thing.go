@@ -24,7 +24,7 @@ func LockNameOf(id, inMeta string) string {
 
 // Thing returns what the incident is about, with its state while the incident is open.
 func (in *Incident) Thing() wire.ThingRef {
-	ref := wire.ThingRef{Kind: cmp.Or(in.Finding.Source, in.Subject.Kind), Name: cmp.Or(in.LockName, in.Subject.Name)}
+	ref := wire.ThingRef{Kind: cmp.Or(in.Finding.Source, in.Subject.Kind), Name: cmp.Or(in.LockName, in.Subject.Name), Watched: in.Watched}
 	switch {
 	case in.IsAboutRequests():
 		_, host, _ := strings.Cut(in.Subject.Name, " on ")
@@ -57,6 +57,9 @@ var findingStates = map[string]string{
 
 // condition returns the state of the subject of an open incident, and what a summary adds to it.
 func (in *Incident) condition() (state, detail string) {
+	if state, detail := in.watchedCondition(); state != "" {
+		return state, detail
+	}
 	latest := latestFailure(in.Failures, in.Cause)
 
 	switch kind := in.Subject.Kind; {
@@ -89,7 +92,7 @@ func (in *Incident) condition() (state, detail string) {
 		return thing.Degraded, words.Count(in.Healthy, "healthy instance") + ", but a new one could not start"
 	case latest.Cause == wire.IncidentCrashLoop && in.Healthy > 0:
 		return thing.Restarting, ""
-	case latest.Cause == wire.IncidentCritical && latest.HealthySince == 0 && kind == wire.SubjectService:
+	case latest.Cause == wire.IncidentCritical && latest.HealthySince == 0 && kind == wire.SubjectService && !in.Watched:
 		return thing.Degraded, latest.ID + " failed its check"
 	case in.IsCalledOff() && in.Memo.Ending == wire.OutcomePaused:
 		return thing.Paused, ""
@@ -154,6 +157,8 @@ func (in *Incident) Reason() string {
 	switch {
 	case state == thing.Recovering || state == thing.Flapping:
 		return in.describeComeback()
+	case in.Unwatched && latest.Cause != wire.IncidentMissing:
+		return detail
 	case isUnexplained && in.LacksInstances():
 		return "it is expected, and has no lease"
 	case latest.Text == "":

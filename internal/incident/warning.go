@@ -131,6 +131,9 @@ func (s *subject) wanted() int {
 	if s.minimum() > 0 {
 		return s.minimum()
 	}
+	if s.policy().watched {
+		return max(s.watchers.reporting, 1)
+	}
 	if s.record == nil || !s.policy().keepsSize {
 		return 1
 	}

@@ -97,6 +97,8 @@ func (n *namespace) checkedThing(l *lease.Lease) (key, bool) {
 	switch kind, service := l.Spec.Kind(l.ID), l.Spec.Service; {
 	case kind == lease.Device:
 		return key{thing.Device, l.ID}, true
+	case kind.Serves(service) && isWatchers(service):
+		return key{thing.Service, n.nameOfService(service)}, true
 	case kind.Serves(service):
 		return key{thing.Service, service}, l.Spec.Marks(l.ID).Addressed || n.hasMinimum(service)
 	case kind == lease.Contender:

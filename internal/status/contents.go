@@ -60,7 +60,7 @@ func (n *roster) publish() {
 
 	next := *n.contents
 	next.tally = maps.Clone(next.tally)
-	next.services = revise(&next, next.services, editsOf(n, stale[thing.Service], n.showService))
+	next.services = revise(&next, next.services, editsOf(n, n.withNamesakes(stale[thing.Service]), n.listService))
 	next.machines = revise(&next, next.machines, editsOf(n, stale[thing.Machine], n.readMachine))
 	next.jobs = revise(&next, next.jobs, editsOf(n, stale[thing.Job], n.readJob))
 	next.suspectLeases = next.suspectLeases.with(editsOf(n, stale[suspectLease], n.readSuspectLease))

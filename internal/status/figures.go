@@ -73,7 +73,7 @@ func (s *Snapshot) FiguresOf(ns, name string) ServiceFigures {
 
 	t := s.Service(ns, name)
 	f.Alive = max(f.Alive, t.Count) // the incident of a fleet counts its devices
-	f.Down = t.Count == 0 && t.Incident != 0 && !t.Silenced
+	f.Down = t.Count == 0 && t.Incident != 0 && !t.Silenced && !svc.open.IsOnlyUnwatched()
 	return f
 }
 

@@ -91,7 +91,7 @@ func (r *replay) placeOf(in *incident.Incident) (place, bool) {
 		return place{}, false
 	}
 
-	name := in.Service
+	name := leaseServiceOfIncident(in)
 	if len(in.Failures) > 0 {
 		name = cmp.Or(name, in.Failures[len(in.Failures)-1].Service)
 	}

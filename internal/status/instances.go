@@ -31,7 +31,7 @@ func ofID(r *registry.Replica, ns, id string) (t wire.Thing, kind lease.Kind) {
 		return wire.Thing{}, 0
 	}
 
-	t.Service, t.Address = l.Spec.Service, wire.FormatAddress(l.Spec.Address, int(l.Spec.Port))
+	t.Service, t.Address = catalog.ServiceName(l.Spec.Service), wire.FormatAddress(l.Spec.Address, int(l.Spec.Port))
 	t.Machine = cmp.Or(catalog.MachineName(l.Spec.Parent.ID), l.Spec.MetaValue(hostname.MetaKey))
 	return t, l.Spec.Kind(id)
 }

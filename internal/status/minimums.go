@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -36,7 +37,7 @@ func (r *replay) followMinimums(last, next *ledger.Snapshot) {
 		shortages := map[core.Identity]*incident.Incident{}
 		for _, in := range next.Records {
 			if isHiddenShortage(in) && in.Thing().Kind == thing.Service {
-				shortages[core.Identity{NS: in.NS, ID: in.Subject.Name}] = in
+				shortages[core.Identity{NS: in.NS, ID: cmp.Or(leaseServiceOfIncident(in), in.Subject.Name)}] = in
 			}
 		}
 		markDifferent(r, r.shortages, shortages)

@@ -81,13 +81,20 @@ func (n *namespace) findPast(k key) (wire.Thing, bool) {
 	if i < 0 {
 		return wire.Thing{}, false
 	}
-	return n.resting(k.kind, ended[i].Thing().Name), true
+
+	ref := ended[i].Thing()
+	if ref.Watched {
+		ref.Name = k.name
+	}
+	t := n.resting(k.kind, ref.Name)
+	t.Watched = ref.Watched
+	return t, true
 }
 
 // isAbout reports whether a thing is the subject of an incident.
 func (n *namespace) isAbout(in *incident.Incident, k key) bool {
 	hasOwnName := k.kind == thing.Client || k.kind == thing.Mail // it may differ from that of the subject
-	return in.NS == n.name && (in.Subject.Name == k.name || hasOwnName) && keyOfIncident(in) == k
+	return in.NS == n.name && (in.Subject.Name == k.name || hasOwnName || in.Watched) && n.keyOfIncident(in) == k
 }
 
 // findOrResting is find for a caller who names the kind. As in their own routes, any lock is free, any room is empty,

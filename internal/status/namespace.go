@@ -27,8 +27,12 @@ func keyOf(kind, name string) key {
 	return key{kind, name}
 }
 
-func keyOfIncident(in *incident.Incident) key {
+// keyOfIncident returns the key of the thing that an incident of the namespace is about.
+func (c *contents) keyOfIncident(in *incident.Incident) key {
 	ref := in.Thing()
+	if in.Watched {
+		return key{thing.Service, c.nameOfWatched(ref.Name)}
+	}
 	return keyOf(ref.Kind, ref.Name)
 }
 
@@ -77,7 +81,7 @@ func newNamespace(s *Snapshot, name string) *namespace {
 func (n *namespace) noteRecords() {
 	records := n.records()[n.name]
 	for _, in := range records {
-		k := keyOfIncident(in)
+		k := n.keyOfIncident(in)
 		if n.byKey[k] != nil { // a job can have two incidents
 			continue
 		}
@@ -96,7 +100,7 @@ func (n *namespace) noteRecords() {
 	n.work.Add(int64(len(records)))
 
 	for _, in := range records {
-		machine, t := n.byKey[key{thing.Machine, in.DiedWith()}], n.byKey[keyOfIncident(in)]
+		machine, t := n.byKey[key{thing.Machine, in.DiedWith()}], n.byKey[n.keyOfIncident(in)]
 		if machine != nil && machine.State == thing.Dead && machine.Incident != 0 && t != nil && t.Incident == in.ID {
 			t.Cause = &machine.ThingRef
 		}

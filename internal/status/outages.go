@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/lib/spans"
@@ -69,9 +70,13 @@ func (s *Snapshot) accountOf(ns string, k key, since, until int64, lists ...[]*i
 	r := accountReader{
 		account: account{unknown: s.incidents.Unknown(ns, s.now), firstSeen: incident.Ongoing},
 		key:     k,
-		subject: wire.Subject{Kind: subjectKinds[k.kind], Name: k.name},
+		sources: s.sourcesOf(ns, k),
 		since:   since,
 	}
+	if k.kind == thing.Service {
+		r.key.name = catalog.ServiceName(k.name)
+	}
+	r.subject = wire.Subject{Kind: subjectKinds[k.kind], Name: r.key.name}
 
 	for _, list := range lists {
 		for _, in := range list {
@@ -84,7 +89,7 @@ func (s *Snapshot) accountOf(ns string, k key, since, until int64, lists ...[]*i
 		r.unknown = append(r.unknown, spans.Span{From: int64(in.Since), To: endOf(in.EndedAt)})
 	}
 
-	r.readPhases(s.incidents.PhasesOf(ns, r.subject, ""))
+	r.readPhases(s.phasesOf(ns, r.subject, r.sources))
 	if k.kind == thing.Job {
 		r.readPhases(s.incidents.PhasesOf(ns, r.subject, wire.SourceJob))
 	}
@@ -94,15 +99,21 @@ func (s *Snapshot) accountOf(ns string, k key, since, until int64, lists ...[]*i
 // accountReader collects the spans of an account. They are in no order, and may overlap.
 type accountReader struct {
 	account
-	minZero []spans.Span
-	loud    []spans.Span // the parts of outages that some record does not call planned
+	minZero   []spans.Span
+	loud      []spans.Span // the parts of outages that some record does not call planned
+	unwatched []spans.Span
 
 	key     key
+	sources sources
 	subject wire.Subject
 	since   int64
 }
 
 func (r *accountReader) readIncident(in *incident.Incident) {
+	if in.Watched && !r.sources.watched || !in.Watched && !r.sources.running {
+		return
+	}
+
 	isPinged := r.key.kind == thing.Instance && in.Subject.Kind == wire.SubjectJob && in.Addressed
 	isOwn := (in.Subject.Kind == r.subject.Kind || isPinged) && isNamed(in, r.key)
 	isOfInstance := r.key.kind == thing.Service && in.Service == r.key.name && in.StandsInForService()
@@ -160,19 +171,21 @@ func (r *accountReader) readPhases(log *incident.PhaseLog) {
 		case incident.PhaseRetired:
 			r.excused = append(r.excused, span)
 		case incident.PhaseUnwatched:
-			r.unknown = append(r.unknown, span)
+			r.unwatched = append(r.unwatched, span)
+			r.firstSeen = min(r.firstSeen, span.From)
 		case incident.PhaseMinZero:
 			r.minZero = append(r.minZero, span)
 		}
 	}
 }
 
-// settle gives each moment to one list. A minimum of 0 excuses even an outage, and a known outage is never unknown.
+// settle gives each moment to one list. A minimum of 0 excuses even an outage. A known outage is unknown only while
+// nobody watches.
 func (r *accountReader) settle(until int64) account {
 	a := account{firstSeen: r.firstSeen}
 
 	minZero := spans.Merge(r.minZero)
-	a.outages = spans.Subtract(spans.Merge(r.outages), minZero)
+	a.outages = spans.Subtract(spans.Merge(r.outages), spans.Merge(slices.Concat(minZero, r.unwatched)))
 	a.outages = slices.DeleteFunc(a.outages, func(o spans.Span) bool { return o.To <= r.since || o.From > until })
 	a.silenced = spans.Subtract(a.outages, spans.Merge(r.loud))
 
@@ -180,7 +193,7 @@ func (r *accountReader) settle(until int64) account {
 		return spans.Subtract(spans.Merge(spans.Clip(list, r.since, until)), a.outages)
 	}
 	a.excused = rest(append(r.excused, minZero...))
-	a.unknown = spans.Subtract(rest(r.unknown), a.excused)
+	a.unknown = spans.Subtract(rest(append(r.unknown, r.unwatched...)), a.excused)
 	return a
 }
 

@@ -83,6 +83,10 @@ func (n *namespace) partsOf(k key, incidents []*incident.Incident, q *Query) (pa
 func missedParts(k key, incidents []*incident.Incident) map[string]*incident.Failure {
 	missed := map[string]*incident.Failure{}
 	for _, in := range incidents {
+		if in.Watched { // a watcher that has gone is not missed
+			continue
+		}
+
 		for i := range in.Failures {
 			f := &in.Failures[i]
 			onMachine := k.kind == thing.Machine && (f.RunsOn == k.name || f.Machine == k.name) && in.Subject.Kind != wire.SubjectLock
@@ -97,7 +101,7 @@ func missedParts(k key, incidents []*incident.Incident) map[string]*incident.Fai
 func (n *namespace) addPartNames(r *registry.Replica, k key, p *partNames) {
 	switch k.kind {
 	case thing.Service:
-		p.addLeases(r, query.Query{NS: n.name, Service: k.name}, func(l *lease.Lease) bool { return Serves(l.ID, &l.Spec) })
+		p.addLeases(r, query.Query{NS: n.name, Service: n.leaseServiceOf(k.name)}, func(l *lease.Lease) bool { return Serves(l.ID, &l.Spec) })
 
 	case thing.Machine:
 		runsThere := func(l *lease.Lease) bool {

@@ -39,7 +39,7 @@ func (s *Snapshot) redact(things []wire.Thing, who Caller) {
 		}
 
 		records := s.records()[t.NS]
-		if j := slices.IndexFunc(records, func(in *incident.Incident) bool { return keyOfIncident(in) == keyOf(t.Kind, t.Name) }); j >= 0 {
+		if j := slices.IndexFunc(records, func(in *incident.Incident) bool { return s.contentsOf(t.NS).keyOfIncident(in) == keyOf(t.Kind, t.Name) }); j >= 0 {
 			t.Reason = Visible(records[j], who).Reason()
 		}
 	}

@@ -80,6 +80,7 @@ func (s *Snapshot) reportOn(c *candidate, since, until int64) (row wire.ThingAva
 		NS:         c.ns,
 		Kind:       c.kind,
 		Name:       c.name,
+		Watched:    c.watched,
 		DownMS:     a.downIn(from, until),
 		SilencedMS: a.silencedIn(from, until),
 		UnknownMS:  spans.Length(a.unknown, from, until) + from - since,

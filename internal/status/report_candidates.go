@@ -15,6 +15,7 @@ type candidate struct {
 
 	incidents []*incident.Incident // its own, and those of its instances
 	phases    []incident.Phase
+	watched   bool
 
 	// ownDate is a time at which it existed according to its leases, or 0.
 	ownDate int64
@@ -32,8 +33,9 @@ func (c *candidate) isRetiredThroughout(since, until int64) bool {
 
 // candidates collects the things that a query selects, each once.
 type candidates struct {
-	query *ReportQuery
-	names map[key]bool // those of the query, under each kind
+	snapshot *Snapshot
+	query    *ReportQuery
+	names    map[key]bool // those of the query, under each kind
 
 	byID map[candidateID]*candidate
 	all  []*candidate
@@ -46,7 +48,7 @@ type candidateID struct {
 
 // candidatesFor returns the things that are listed now, and those that only the records know. It reads each record once.
 func (s *Snapshot) candidatesFor(q *ReportQuery) []*candidate {
-	cs := &candidates{query: q, names: map[key]bool{}, byID: map[candidateID]*candidate{}}
+	cs := &candidates{snapshot: s, query: q, names: map[key]bool{}, byID: map[candidateID]*candidate{}}
 	for _, name := range q.Names {
 		for _, kind := range thing.Reported {
 			cs.names[keyOf(kind, name)] = true
@@ -106,10 +108,20 @@ func (cs *candidates) add(ns string, k key, lastSeen int64) *candidate {
 	return c
 }
 
+// addWatched is add for the watched service with a name.
+func (cs *candidates) addWatched(ns, name string, lastSeen int64) *candidate {
+	c := cs.add(ns, key{thing.Service, cs.snapshot.contentsOf(ns).nameOfWatched(name)}, lastSeen)
+	if c != nil {
+		c.watched = true
+	}
+	return c
+}
+
 func (cs *candidates) addListed(listed *contents) {
 	for _, s := range listed.services {
 		if c := cs.add(listed.name, key{thing.Service, s.name}, incident.Ongoing); c != nil {
 			c.ownDate = s.born
+			c.watched = s.watched
 		}
 	}
 	for _, m := range listed.machines {
@@ -133,6 +145,13 @@ func (cs *candidates) addIncident(in *incident.Incident) {
 	}
 
 	lastSeen := endOf(in.EndedAt)
+	if in.Watched {
+		if c := cs.addWatched(in.NS, in.Subject.Name, lastSeen); c != nil {
+			c.incidents = append(c.incidents, in)
+		}
+		return
+	}
+
 	if in.StandsInForService() {
 		file(key{thing.Service, in.Service}, lastSeen)
 	}
@@ -148,7 +167,7 @@ func (cs *candidates) addIncident(in *incident.Incident) {
 }
 
 func (cs *candidates) addPhases(log *incident.PhaseLog) {
-	if len(log.Phases) == 0 || log.Source != "" && log.Source != wire.SourceJob {
+	if len(log.Phases) == 0 || !slices.Contains([]string{"", wire.SourceJob, incident.SourceWatched}, log.Source) {
 		return
 	}
 
@@ -158,7 +177,11 @@ func (cs *candidates) addPhases(log *incident.PhaseLog) {
 		lastSeen = int64(last.From)
 	}
 
-	if c := cs.add(log.NS, keyOf(log.Subject.Kind, log.Subject.Name), lastSeen); c != nil {
+	if log.Source == incident.SourceWatched {
+		if c := cs.addWatched(log.NS, log.Subject.Name, lastSeen); c != nil {
+			c.phases = log.Phases
+		}
+	} else if c := cs.add(log.NS, keyOf(log.Subject.Kind, log.Subject.Name), lastSeen); c != nil && !c.watched {
 		c.phases = append(c.phases, log.Phases...)
 	}
 }

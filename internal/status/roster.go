@@ -89,6 +89,8 @@ func (n *roster) apply(ch *history.Change, when moment) {
 		n.mark(key{thing.Job, ch.ID})
 	}
 
+	ch = withoutWatchersTrouble(ch)
+
 	var from, to *service
 	if before.Serves(ch.Before.Service) {
 		from = n.draft(ch.Before.Service)
@@ -107,6 +109,7 @@ func (n *roster) apply(ch *history.Change, when moment) {
 	if to != nil {
 		to.restate(ch, from == to, when.at)
 		to.settle(when, n.replay.keptSince)
+		n.forgetReplaced(ch)
 	}
 }
 

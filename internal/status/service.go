@@ -23,6 +23,7 @@ type service struct {
 	draft       bool  // no snapshot has it
 	nameable    bool  // it is known to be no room; see history.Traits.Nested
 	endedPinged bool  // the last instance that ended was pinged
+	watched     bool  // only a shown service knows; see watched.go
 	fleet       bool  // it has no instances, and counts devices or machines; see roster.declaredService
 	finished    bool  // the last instance that ended has said that its work is done
 	shared      int32 // so many points belong to a snapshot, too

@@ -14,8 +14,8 @@ import (
 )
 
 // showService returns a service as snapshots show it: with its incidents, which say what is wrong.
-func (n *roster) showService(name string) (_ *service, listed bool) {
-	s, incidents := n.services[name], n.incidents[name]
+func (n *roster) showService(name string, incidents []*incident.Incident) (_ *service, listed bool) {
+	s := n.services[name]
 	hasOpen := len(incidents) > 0 && incidents[0].IsOpen()
 	shortage := n.replay.shortages[core.Identity{NS: n.name, ID: name}]
 
@@ -56,7 +56,8 @@ func (n *roster) readExit(s *service) {
 	n.replay.read(func(r *registry.Replica) { end, kept = r.History().EndRecordOf(s.lastEnded) })
 
 	if spec, _ := end.Spec(); kept && !end.Died() {
-		s.finished = catalog.Exit(spec.MetaValue(catalog.MetaExit)).IsSuccess()
+		exit := catalog.Exit(spec.MetaValue(catalog.MetaExit))
+		s.finished = exit.IsSuccess() || exit == catalog.ExitRetired && isWatchers(s.name)
 	}
 }
 
@@ -92,6 +93,11 @@ func (s *service) with(incidents []*incident.Incident, now int64) *service {
 	for _, in := range slices.Backward(incidents) {
 		if !in.IsOpen() {
 			s.noteEnd(in, min(int64(in.EndedAt), now))
+			continue
+		}
+
+		if in.IsOnlyUnwatched() {
+			s.noteOpen(in)
 			continue
 		}
 

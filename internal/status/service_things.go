@@ -36,6 +36,10 @@ func (s *service) thing(ns string) wire.Thing {
 		t.State = thing.Stopped
 	}
 
+	if s.watched {
+		s.describeWatched(&t)
+	}
+
 	if s.past != nil && s.dismissed {
 		t.Severity = ""
 		if s.wasDismissed() {

@@ -70,6 +70,8 @@ const (
 
 	AlertRules = 7 // incidents about stopped services and checks that warn, which an earlier leader would not keep or end
 
+	WatchedRules = 7 // the leases of watchers, which an earlier leader would take for instances
+
 	KeptHostRules = 7 // a Patch that replaces the meta keeps the host
 
 	BudgetRules = 7 // history.Limits.EndBytes and Retention.LastSeen

@@ -33,7 +33,9 @@ func (t *knownToken) coversService(id, service string) bool {
 	}) {
 		return true
 	}
-	return slices.ContainsFunc(t.Services, func(pattern string) bool { return MatchesID(pattern, service) })
+
+	name := catalog.ServiceName(service)
+	return slices.ContainsFunc(t.Services, func(pattern string) bool { return MatchesID(pattern, name) })
 }
 
 // boundToServices returns the denial of a request that needs a service, which may be AnyService.

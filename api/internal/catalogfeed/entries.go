@@ -47,7 +47,7 @@ func isShown(l *lease.Lease) bool {
 	case l == nil || l.ByTicket() || inFreeTextRoom(l):
 		return false
 	case catalog.IsRecordNS(l.NS):
-		return !strings.HasPrefix(l.ID, catalog.TimerPrefix)
+		return !strings.HasPrefix(l.ID, catalog.TimerPrefix) && !catalog.HasWatchedRecord(l)
 	}
 	return l.Spec.Service != "" && l.Spec.Address != "" || catalog.IsMarked(l) || l.Spec.Service == catalog.AgentService
 }

@@ -25,7 +25,7 @@ func (s *Store) noteResult(m *monitor, status string, certificate time.Time) {
 
 // Findings returns the pairs that the lease of the machine shall have in its meta, empty ones included.
 //
-// A critical check of the machine becomes a failure only outside maintenance, and only if the machine has no services.
+// A critical check of the machine becomes a failure only outside maintenance, and only if the machine runs no services.
 func (s *Store) Findings() map[string]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -48,7 +48,7 @@ func (s *Store) Findings() map[string]string {
 
 	var failures []string
 	node := s.local.records[s.nodeKey]
-	counts := len(s.local.records) == 1 && node.FindCheck(catalog.NodeMaintenance) == nil
+	counts := !s.runsServices() && node.FindCheck(catalog.NodeMaintenance) == nil
 	for _, c := range node.Checks {
 		m := s.monitors[c.ID]
 		if counts && m.hasResult && m.failure == "" && c.Status == catalog.Critical {
@@ -61,4 +61,14 @@ func (s *Store) Findings() map[string]string {
 	}
 	meta[catalog.MetaFailedChecks] = strings.Join(failures, "; ")
 	return meta
+}
+
+// runsServices reports whether the machine has a service that is not merely watched. The caller holds s.mu.
+func (s *Store) runsServices() bool {
+	for _, r := range s.local.records {
+		if r.Service != nil && !r.IsWatched() {
+			return true
+		}
+	}
+	return false
 }

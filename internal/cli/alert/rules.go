@@ -210,6 +210,9 @@ func (r *Rules) adoptable(w wire.Incident, l *listing) *adoption {
 	if w.Fleet { // the watch may not see the devices, and then nothing would end the incident
 		return nil
 	}
+	if w.Thing != nil && w.Thing.Watched && r.Filter.Service != "" { // the watch of a service sees none of its watchers
+		return nil
+	}
 	w.Failures = slices.DeleteFunc(slices.Clone(w.Failures), func(f wire.Failure) bool {
 		trouble := wire.IncidentDied
 		if f.Cause == wire.IncidentCritical {

@@ -98,8 +98,8 @@ func (s *Sender) failureAlerts(in *incident.Incident) (alerts []*alert) {
 		}
 		a := alert{text: describeFailure(in, f), output: f.Output, raised: f.Reported, ended: in.Ended, diedAt: f.At, overAt: in.EndedAt}
 		a.place, a.unheard = place{in.NS, f.Service, f.ID}, s.state.isBad(f.Reported, false)
-		if f.Advice != "" && in.IsOpen() {
-			a.text += "; " + f.Advice
+		if advice := in.Advice(); advice != "" && !in.HasMembers() {
+			a.text += "; " + advice
 		}
 		if a.page = pageOf(in); in.Subject.Kind == wire.SubjectService {
 			a.page = page(pagePrefixes[wire.SubjectInstance], f.ID)

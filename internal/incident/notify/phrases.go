@@ -32,6 +32,8 @@ func describeTrouble(in *incident.Incident) string {
 		return describePast(in)
 	case in.Finding.Source == wire.SourceSpace:
 		return "is " + in.Finding.SpaceState()
+	case in.Unwatched && !in.Declared:
+		return "is no longer watched"
 	case state == thing.Full:
 		return "is full of incidents"
 	case state == thing.Recovering && in.MayBeBlocked():
@@ -51,6 +53,8 @@ func describePast(in *incident.Incident) string {
 	switch {
 	case in.Finding.Source == wire.SourceSpace:
 		return "was " + in.Finding.SpaceState()
+	case in.HasOnlyLostWatcher():
+		return "was not watched"
 	case in.IsStopped():
 		return "was " + thing.Down
 	case service && hadMinimum:

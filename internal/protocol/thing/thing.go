@@ -56,6 +56,7 @@ const (
 	Expired     = "expired"
 	Expiring    = "expiring"
 	Warning     = "warning"
+	Unknown     = "unknown"
 	Flapping    = "flapping"
 	Recovering  = "recovering"
 	Blocked     = "blocked"
@@ -77,7 +78,7 @@ const (
 
 // States has all states, roughly the worst first.
 var States = []string{
-	Down, Dead, Unreachable, Missing, Failed, Hung, Late, Vacant, Failing, Restarting, Unhealthy, Degraded, Stuck, Full, Expired, Warning, Expiring, Flapping, Recovering,
+	Down, Dead, Unreachable, Missing, Failed, Hung, Late, Vacant, Failing, Restarting, Unhealthy, Degraded, Stuck, Full, Expired, Warning, Expiring, Unknown, Flapping, Recovering,
 	Blocked, Starting, Draining, Stopped, Paused, Waiting, Running, OK, Up, Held, Free, Occupied, Empty, Online, Offline,
 }
 

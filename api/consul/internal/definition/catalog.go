@@ -79,6 +79,9 @@ func (b *catalogRegistration) Validate() error {
 	if b.Service == nil {
 		return nil
 	}
+	if b.Service.Watched {
+		return errWatchedOutsideFile
+	}
 	return cmp.Or(normalizeService(b.Service.Plain()), checkPorts(b.Service.Plain()))
 }
 

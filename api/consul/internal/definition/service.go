@@ -26,7 +26,11 @@ type serviceDefinition struct {
 	Check  checkDefinition
 	Checks []checkDefinition
 	Token  ignoredValue
+
+	Watched *bool // hides that of the service, because the agent decides it
 }
+
+var errWatchedOutsideFile = invalid("Invalid service: Watched works only in the files of an agent: move the service there")
 
 // Registration is a valid service with its checks.
 type Registration struct {
@@ -34,6 +38,7 @@ type Registration struct {
 	Checks     []catalog.Check
 	CheckPaths [][]string // for each check, the keys and indexes that lead to it in the definition
 	Skipped    bool       // some checks were left out
+	Watched    *bool      // what a file says; nil if it does not
 }
 
 // ParseService checks a definition, and fills in its defaults. Beside a TTL check the shared node
@@ -43,6 +48,9 @@ func (rules Rules) ParseService(d *Service) (*Registration, error) {
 	if err := cmp.Or(normalizeService(&d.Service), checkPorts(&d.Service), CheckTenancy(d.Namespace, d.Partition)); err != nil {
 		return nil, err
 	}
+	if d.Watched != nil && !rules.inFile {
+		return nil, errWatchedOutsideFile
+	}
 	addTaggedAddresses(&d.Service)
 	if rules.OnAgent && slices.ContainsFunc(d.Checks, checkDefinition.isEmpty) {
 		return nil, invalid("Invalid check: one of Checks is empty: want a TTL, or HTTP, TCP or GRPC with an Interval")
@@ -51,7 +59,7 @@ func (rules Rules) ParseService(d *Service) (*Registration, error) {
 	if len(given) > catalog.MaxChecks {
 		return nil, invalid("Invalid service: want at most %d checks", catalog.MaxChecks)
 	}
-	reg := &Registration{Service: &d.Service}
+	reg := &Registration{Service: &d.Service, Watched: d.Watched}
 	hasTTL := slices.ContainsFunc(given, func(c checkDefinition) bool { return c.TTL > 0 })
 	for i, c := range given {
 		if !rules.OnAgent && hasTTL && c.TTL <= 0 && c.probes() {
