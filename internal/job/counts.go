@@ -104,7 +104,7 @@ func (j *Job) changedCounts() []tables.DayRuns {
 // RunCounts has the good and the bad runs of a job in a range.
 type RunCounts struct {
 	Good, Bad int64
-	// KnownSince is the time of the first stored count, or 0 if there is none. Earlier runs are unknown.
+	// KnownSince is the time of the first stored count, or 0 if no day of the range is known. Earlier runs are unknown.
 	KnownSince wire.Time
 }
 
@@ -122,6 +122,10 @@ func CountRuns(view ledger.View, ns, id string, since, until wire.Time) RunCount
 	}
 
 	oldest := oldestCountedDay(now)
+	if !hasDayFrom(max(oldest, history.Since/tables.DayMS), int64(since), int64(until), now) {
+		return RunCounts{} // "no run" would be wrong for a range of a few hours
+	}
+
 	counts := RunCounts{KnownSince: wire.Time(max(history.Since, oldest*tables.DayMS))}
 	for _, d := range history.Days {
 		if d.Day >= oldest && isDayIn(d.Day, int64(since), int64(until), now) {
@@ -142,6 +146,16 @@ func isDayIn(day, since, until, now int64) bool {
 		return since <= now && until > max(start, now-presentMS)
 	}
 	return since <= middle && middle < until
+}
+
+// hasDayFrom reports whether any day from the first one up to today counts for a range.
+func hasDayFrom(first, since, until, now int64) bool {
+	for day := max(first, since/tables.DayMS); day <= now/tables.DayMS; day++ {
+		if isDayIn(day, since, until, now) {
+			return true
+		}
+	}
+	return false
 }
 
 func oldestCountedDay(now int64) int64 { return (now - incident.HistoryMS) / tables.DayMS }

@@ -99,7 +99,7 @@ func (s *Snapshot) reportOn(c *candidate, since, until int64) (row wire.ThingAva
 // runsOf returns the runs of a job, or nil if no day of the range is known.
 func (s *Snapshot) runsOf(c *candidate, since, until wire.Time) *wire.RunCounts {
 	counts := job.CountRuns(s.view, c.ns, c.name, since, until)
-	if counts.KnownSince == 0 || counts.KnownSince >= until && counts.Good+counts.Bad == 0 {
+	if counts.KnownSince == 0 {
 		return nil
 	}
 
