@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/text/unicode/norm"
+
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/sdk/probing"
 )
@@ -36,6 +38,11 @@ func newResponseBody(res probing.Response, err error, hide func(string) string) 
 	return b
 }
 
+// contains takes an accented letter for the same, whether it is written as one character or as two.
+func (b responseBody) contains(text string) bool {
+	return strings.Contains(b.text, text) || strings.Contains(norm.NFC.String(b.text), norm.NFC.String(text))
+}
+
 // failures returns the conditions on the body that do not hold, or cannot be decided.
 func (b responseBody) failures(p *catalog.Probe) (failures []string) {
 	add := func(key, text, reason string) {
@@ -44,7 +51,7 @@ func (b responseBody) failures(p *catalog.Probe) (failures []string) {
 
 	for _, text := range p.BodyContains {
 		switch {
-		case strings.Contains(b.text, text):
+		case b.contains(text):
 		case b.defect != "":
 			add("body_contains", text, b.defect)
 		default:
@@ -54,7 +61,7 @@ func (b responseBody) failures(p *catalog.Probe) (failures []string) {
 
 	for _, text := range p.BodyNotContains {
 		switch {
-		case strings.Contains(b.text, text):
+		case b.contains(text):
 			add("body_not_contains", text, "the body has that text")
 		case b.defect != "":
 			add("body_not_contains", text, b.defect)

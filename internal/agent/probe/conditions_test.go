@@ -23,7 +23,7 @@ func list(items ...string) []string { return items }
 func conditionServer(w io.Writer, r *http.Request) {
 	switch r.URL.Path {
 	case "/page":
-		reply(w, "200 PRIVATE", "", "<h1>Welcome</h1> PRIVATE")
+		reply(w, "200 PRIVATE", "", "<h1>Welcome</h1> PRIVATE caf\u00e9 the\u0301")
 	case "/moved":
 		reply(w, "301 Moved", "Location: /page\r\n", "PRIVATE")
 	case "/slow":
@@ -80,6 +80,7 @@ func TestConditionsOfAnHTTPCheck(t *testing.T) {
 		{"page", probe{BodyContains: list("<h1>", "Welcome"), BodyNotContains: list("Error")}, "passing", "200 OK"},
 		{"page", probe{BodyContains: list("<h1>", "welcome")}, "critical", `200 OK; body_contains "welcome" failed: the body lacks that text`},
 		{"page", probe{BodyNotContains: list("Error", "Welcome")}, "critical", `200 OK; body_not_contains "Welcome" failed: the body has that text`},
+		{"page", probe{BodyContains: list("cafe\u0301", "th\u00e9")}, "passing", "200 OK"},
 		{"page", probe{BodyJSON: list("!$.errors")}, "critical", "200 OK; body_json !$.errors failed: the body is not JSON"},
 		{"404", probe{StatusCodes: codes("404"), BodyContains: list("Gone")}, "critical", `404 Not Found; body_contains "Gone" failed: the body lacks that text`},
 

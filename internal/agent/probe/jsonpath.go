@@ -57,7 +57,7 @@ func isPattern(value any) bool {
 	return isText && err == nil
 }
 
-// parseExpression parses a logical expression of RFC 9535, which is the content of a filter. That takes a few
+// parseExpression parses a logical expression of RFC 9535, which is the content of a filter. That takes only
 // microseconds, so each probe does it anew.
 func parseExpression(expression string) (*spec.FilterSelector, error) {
 	path, err := pathParser().Parse("$[?" + expression + "]")
