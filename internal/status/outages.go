@@ -31,7 +31,7 @@ var subjectKinds = map[string]string{
 // another. The rest of the range is available time.
 type account struct {
 	outages []spans.Span // whole: one may begin before the range, and end with incident.Ongoing
-	excused []spans.Span // it was retired, or declared with a minimum of 0
+	excused []spans.Span // it was retired, stopped cleanly, or declared with a minimum of 0
 	unknown []spans.Span // outages may be missing
 
 	// silenced has the parts of outages that were planned maintenance. They count neither way.
@@ -89,6 +89,7 @@ func (s *Snapshot) accountOf(ns string, k key, since, until int64, lists ...[]*i
 		r.unknown = append(r.unknown, spans.Span{From: int64(in.Since), To: endOf(in.EndedAt)})
 	}
 
+	r.readLifetimes(s.incidents, ns)
 	r.readPhases(s.phasesOf(ns, r.subject, r.sources))
 	if k.kind == thing.Job {
 		r.readPhases(s.incidents.PhasesOf(ns, r.subject, wire.SourceJob))
@@ -151,6 +152,39 @@ func isNamed(in *incident.Incident, k key) bool {
 		return false
 	}
 	return in.Subject.Name == k.name || k.kind == thing.Machine && strings.EqualFold(in.Subject.Name, k.name)
+}
+
+// readLifetimes reads the lifetime of the thing. A watched service may have had instances before.
+func (r *accountReader) readLifetimes(stored *ledger.Snapshot, ns string) {
+	var running, watched *ledger.Lifetime
+	if r.sources.running {
+		running = stored.LifetimeOf(ns, r.subject)
+	}
+	if r.sources.watched {
+		watched = stored.LifetimeOf(ns, wire.Subject{Kind: wire.SubjectService, Name: catalog.WatchersOf(r.subject.Name)})
+	}
+
+	r.readLifetime(cmp.Or(watched, running))
+	if watched != nil && running != nil {
+		r.firstSeen = min(r.firstSeen, int64(running.Since))
+		r.unknown = append(r.unknown, spans.Span{From: endOf(running.GoneAt), To: int64(watched.Since)})
+	}
+}
+
+// readLifetime adds the first sign of life, and the stops. The lifetime may be nil.
+func (r *accountReader) readLifetime(l *ledger.Lifetime) {
+	if l == nil {
+		return
+	}
+
+	r.firstSeen = min(r.firstSeen, int64(l.Since))
+	r.unknown = append(r.unknown, spans.Span{To: int64(l.Forgotten)})
+
+	if r.key.kind == thing.Service { // it had no room for the phase that would say how this time counts
+		r.unknown = append(r.unknown, l.AllStops()...)
+	} else {
+		r.excused = append(r.excused, l.AllStops()...)
+	}
 }
 
 // readPhases adds the time that no incident covers. The log may be nil.

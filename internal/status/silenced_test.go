@@ -142,7 +142,7 @@ func TestSilencedTime(t *testing.T) {
 func TestSilencedTimeOutlastsItsSilence(t *testing.T) {
 	w := newWorld(t)
 	w.play("serve a web; 1m; silence web; fail a; 90m; serve a web; 10m")
-	w.Advance(incident.HistoryMS - day)
+	w.skip(incident.HistoryMS - day)
 	w.elect(0)
 
 	h := w.history("service web")

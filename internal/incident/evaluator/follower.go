@@ -54,6 +54,7 @@ type follower struct {
 	batch      []history.KeptEvent
 	agents     agents
 	startups   startups
+	lifetimes  *lifetimes // nil unless the node leads
 
 	checkWarnings checkWarnings
 }
@@ -200,6 +201,7 @@ func (f *follower) feed(p *Past) error {
 			return err
 		}
 		f.apply(p)
+		f.lifetimes.note(&p.Change)
 	}
 
 	f.revision = max(f.revision, p.Revision)

@@ -142,6 +142,8 @@ func (l *Leader) Tick(ctx context.Context) {
 	l.current.Store(&progress{l.term, began})
 	l.cover(ctx, first)
 	l.prune(ctx)
+	l.recordLifetimes(ctx)
+	l.pruneHistory(ctx)
 }
 
 func (l *Leader) evaluate(ctx context.Context) error {
@@ -149,6 +151,7 @@ func (l *Leader) evaluate(ctx context.Context) error {
 	fresh := l.follower == nil
 	if fresh {
 		l.follower, l.stored, l.nodes = &follower{view: source.view, declared: source.records.Read}, source.records.Read(), nil
+		l.follower.lifetimes = newLifetimes(l.stored)
 	}
 	f := l.follower
 	f.keep = func(r incident.Result) error { return l.commitStep(ctx, r) }

@@ -35,6 +35,7 @@ type decodedTables struct {
 	receivers     table[json.RawMessage]
 	coverage      table[coverage]
 	phases        table[*incident.PhaseLog]
+	lifetimes     table[*Lifetime]
 }
 
 // NewReader returns a reader of a replica.
@@ -83,6 +84,7 @@ func (d *decodedTables) read(r *tables.Reader) bool {
 		d.receivers.read(r, tables.Receivers),
 		d.coverage.read(r, tables.Coverage),
 		d.phases.read(r, tables.Phases),
+		d.lifetimes.read(r, tables.Lifetimes),
 	}
 	return slices.Contains(written, true)
 }
@@ -164,6 +166,12 @@ func (d *decodedTables) updateBookkeeping(s *Snapshot) (changed bool) {
 
 	if d.phases.decode(byKey).any() {
 		s.Phases = valuesOf(d.phases.entries)
+		changed = true
+	}
+
+	if d.lifetimes.decode(byKey).any() {
+		s.lifetimes = d.lifetimes.entries
+		s.Lifetimes = valuesOf(s.lifetimes)
 		changed = true
 	}
 

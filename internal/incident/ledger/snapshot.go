@@ -28,6 +28,7 @@ type Snapshot struct {
 	Silences     []wire.Silence             // by namespace and name; some may be over, or planned: see package calendar
 	Startups     []Startup                  // by namespace and id; some may have expired
 	Phases       []*incident.PhaseLog       // by namespace and name
+	Lifetimes    []*Lifetime                // by namespace, kind and name
 	Receivers    map[string]json.RawMessage // see SetReceiver
 
 	// Records has the open incidents as they are stored: with hidden ones, and those that were only just dismissed.
@@ -43,6 +44,7 @@ type Snapshot struct {
 	historySize historySize                  // only in the snapshots of a Reader
 	silences    []*entry[wire.Silence]
 	startups    []*entry[Startup]
+	lifetimes   []*entry[*Lifetime]
 }
 
 // NewSnapshot returns a snapshot of records that are not replicated. It keeps as many ended ones as
