@@ -351,6 +351,21 @@ func TestDescriptionSaysSinceWhenOutagesAreKnown(t *testing.T) {
 		"  2027-01-15 07:55 UTC  5m so far, incident 4\n  2027-01-15 07:00 UTC  10m, incident 3\n")
 }
 
+func TestDescriptionShowsSilencedAndExcusedTime(t *testing.T) {
+	const minute, until = 60_000, wire.Time(1_800_000_000_000) // 2027-01-15 08:00 UTC
+	web := troubled(thing.Service, "web", thing.Down)
+	history := &wire.Outages{
+		Since: until - 90*24*60*minute, Until: until, Count: 1, TotalMS: 3 * minute, SilencedMS: 7 * minute,
+		Outages: []wire.OutageSpan{{From: until - 60*minute, To: until - 50*minute, Incident: 3, SilencedMS: 7 * minute}},
+		Excused: []wire.OutageSpan{{From: until - 40*minute, To: until - 30*minute}, {From: until - 5*minute}},
+	}
+	(&fakeNode{things: []wire.Thing{web}, others: map[string]any{wire.PathDescribe: wire.Description{Thing: web, History: history}}}).start(t)
+
+	out, _ := rollcall.Run(t, exit.Failed, "status", "web")
+	wantAll(t, out, "Outages in the last 90 days: 1, 3m in total; 7m more silenced; 15m excused\n"+
+		"  2027-01-15 07:00 UTC  10m, 7m of it silenced, incident 3\n")
+}
+
 func TestControlCharactersStayText(t *testing.T) {
 	const evil = "a\x1b[2J\nforged\u202e"
 	machine := troubled(thing.Machine, evil, thing.Dead)
