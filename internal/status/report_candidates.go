@@ -72,6 +72,11 @@ func (s *Snapshot) candidatesFor(q *ReportQuery) []*candidate {
 			cs.addPhases(log)
 		}
 	}
+	for _, l := range s.incidents.Lifetimes {
+		if cs.wantsNamespace(l.NS) {
+			cs.add(l.NS, keyOf(l.Subject.Kind, l.Subject.Name), endOf(l.GoneAt))
+		}
+	}
 	return cs.all
 }
 
