@@ -88,6 +88,21 @@ func TestAThingCountsFromItsFirstLease(t *testing.T) {
 	}
 }
 
+func TestAWatchedServiceCountsFromItsFirstWatcher(t *testing.T) {
+	w := newWorld(t)
+	w.play("work a shop:watched; batch b blog; 1m")
+	w.skip(10 * day)
+	w.play("work c shop:watched; leave a; work d blog:watched; leave b; 1m")
+	w.skip(10 * day)
+	w.restart()
+
+	for _, name := range []string{"shop", "blog"} {
+		if got, want := w.daysOf(name, dawn), "20 observed, 0 excused, 0 unknown"; got != want {
+			t.Errorf("%s: got %q, want %q", name, got, want)
+		}
+	}
+}
+
 func TestARetiredJobStaysInItsMonthFor90Days(t *testing.T) {
 	w := newWorld(t)
 	w.play("ping backup; ping paused; 1m; pause paused")

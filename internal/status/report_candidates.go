@@ -4,7 +4,9 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 )
 
@@ -74,7 +76,7 @@ func (s *Snapshot) candidatesFor(q *ReportQuery) []*candidate {
 	}
 	for _, l := range s.incidents.Lifetimes {
 		if cs.wantsNamespace(l.NS) {
-			cs.add(l.NS, keyOf(l.Subject.Kind, l.Subject.Name), endOf(l.GoneAt))
+			cs.addLifetime(l)
 		}
 	}
 	return cs.all
@@ -189,4 +191,13 @@ func (cs *candidates) addPhases(log *incident.PhaseLog) {
 	} else if c := cs.add(log.NS, keyOf(log.Subject.Kind, log.Subject.Name), lastSeen); c != nil && !c.watched {
 		c.phases = append(c.phases, log.Phases...)
 	}
+}
+
+func (cs *candidates) addLifetime(l *ledger.Lifetime) {
+	name, isWatched := catalog.CutWatched(l.Subject.Name)
+	if isWatched && l.Subject.Kind == wire.SubjectService {
+		cs.addWatched(l.NS, name, endOf(l.GoneAt))
+		return
+	}
+	cs.add(l.NS, keyOf(l.Subject.Kind, l.Subject.Name), endOf(l.GoneAt))
 }

@@ -116,6 +116,8 @@ func TestSilencedTime(t *testing.T) {
 		{declared + "mute a 10; fail a; 20m", "service web", "1-11", "11-21"},
 		{web + "mute a 10; " + strings.Repeat(crash, 9) + "10m", "service web", "1-3", ""},
 
+		{"work a shop:watched; 1m; mute shop 10; critical a; 20m", "service shop", "1-11", "11-21"},
+
 		{backup + "mute backup 10; fail backup; 20m; ping backup pg", "job backup", "1-11", "11-21"},
 		{backup + "mute pg 10; expire backup; 3m", "job backup", "1-4", ""},
 		{backup + "fail backup; 1m; mute backup 10; 3m", "job backup", "", "1-5"},
