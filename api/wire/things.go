@@ -132,10 +132,12 @@ type Outages struct {
 	TotalMS int64        `json:"total_ms"` // without SilencedMS
 	Outages []OutageSpan `json:"outages"` // oldest first
 	Unknown []OutageSpan `json:"unknown"` // the times whose records are gone, oldest first
-	Excused []OutageSpan `json:"excused"` // the times in which it was retired or had a minimum of 0, oldest first
+	Excused []OutageSpan `json:"excused"` // the times in which it was retired, stopped cleanly or had a minimum of 0, oldest first
 
 	// SilencedMS is the part of the outages that was planned maintenance.
 	SilencedMS int64 `json:"silenced_ms,omitempty"`
+	// ExcusedMS is the length of Excused.
+	ExcusedMS int64 `json:"excused_ms,omitempty"`
 }
 
 // OutageSpan is a period of Outages.

@@ -122,7 +122,7 @@ func TestWrappedRunsWithinATTLMakeNoEvents(t *testing.T) {
 	}
 }
 
-// BenchmarkFullNamespace has MaxJobsPerNS jobs, each with all its runs and their output.
+// BenchmarkFullNamespace has MaxJobsPerNS jobs, each with all its runs and their output. Those that report have all days of counts.
 func BenchmarkFullNamespace(b *testing.B) {
 	r := newReplica()
 	report := Report{Timing: TimingChange{Schedule: new("30 2 * * 1-5"), TZ: new("Europe/Berlin")}}
@@ -135,6 +135,12 @@ func BenchmarkFullNamespace(b *testing.B) {
 		key, _, _ := ledger.JobKeys(core.Identity{NS: "a", ID: strconv.Itoa(i)})
 		write := registry.WriteIncidents{Records: []tables.Record{{Key: key, Value: full}}}
 		r.apply(0, &registry.WriteJob{Write: write, Ping: registry.Ping{NS: "a", ID: key.Name, TTL: 1e9}, Pings: true})
+	}
+	for day := range int64(tables.MaxRunDays) {
+		runs := []tables.DayRuns{{Day: r.Wall/tables.DayMS - day, Good: 1440, Bad: 1}}
+		for _, id := range []string{"plain", "0"} {
+			r.apply(0, &registry.WriteJob{Ping: registry.Ping{NS: "a", ID: id}, Runs: runs})
+		}
 	}
 	s := r.sweeper()
 	sweep := func() { r.apply(sweepEveryMS, &registry.Check{}); _, _ = s.Sweep(b.Context()) }

@@ -43,8 +43,7 @@ func (s *Snapshot) accountOfService(ns string, svc *service, w wire.Window) acco
 // measure sets the times and the series of a service. The time before its first sign of life does not count.
 func (s *Snapshot) measure(ns string, svc *service, w wire.Window, h *wire.ServiceHealth) {
 	a := s.accountOfService(ns, svc, w)
-	first := s.countsFrom(ns, key{thing.Service, svc.name}, &a, svc.born)
-	from, to := max(int64(w.Since), first), int64(w.Until)
+	from, to := max(int64(w.Since), a.countsFrom(svc.born)), int64(w.Until)
 
 	h.ObservedMS = a.observedIn(from, to)
 	h.DownMS = a.downIn(from, to)

@@ -60,7 +60,7 @@ func (a *account) observedIn(from, to int64) int64 {
 
 // countsFrom returns when the time of a thing begins to count, or incident.Ongoing if nothing shows the thing.
 // ownDate is the earliest date of its leases or its declaration, or 0.
-func (s *Snapshot) countsFrom(_ string, _ key, a *account, ownDate int64) int64 {
+func (a *account) countsFrom(ownDate int64) int64 {
 	return min(a.firstSeen, cmp.Or(ownDate, incident.Ongoing))
 }
 
@@ -267,6 +267,7 @@ func (n *namespace) historyOf(k key) *wire.Outages {
 		Count:      len(a.outages),
 		TotalMS:    a.downIn(since, until),
 		SilencedMS: a.silencedIn(since, until),
+		ExcusedMS:  spans.Length(a.excused, since, until),
 		Outages:    outages,
 		Unknown:    wireSpans(a.unknown),
 		Excused:    wireSpans(a.excused),

@@ -65,7 +65,7 @@ func (s *Snapshot) reportOn(c *candidate, since, until int64) (row wire.ThingAva
 	kept := min(until, max(since, int64(s.now)-incident.HistoryMS))
 	a := s.accountOf(c.ns, c.key, kept, until, c.incidents)
 
-	first := s.countsFrom(c.ns, c.key, &a, c.ownDate)
+	first := a.countsFrom(c.ownDate)
 	if first == incident.Ongoing { // a job that has yet to run may have no date
 		first = min(c.lastSeen, int64(s.now))
 	}

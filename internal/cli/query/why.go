@@ -65,6 +65,7 @@ func (c *whyCommand) explainID(cmd *cobra.Command, r *command.Client, args []str
 			l.RenewedAt = lastPing(l, &job)
 			drain := r.ExplainDrain(ctx, l)
 			roles := slices.Concat(explainAsThing(ctx, r, l, answerRevision(header), len(drain) > 0), drain, explainLock(ctx, r, l), explainJob(job), explainMail(ctx, r, id))
+			roles = append(roles, explainUncountedOf(ctx, r, l, &job)...)
 			printExplanation(w, l, roles, c.fetchEvents(ctx, r, id, query.Get("min_revision")), wide)
 			printFailedOutput(w, &job)
 			return nil

@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 )
 
@@ -93,7 +94,9 @@ func (c *whyCommand) explainThings(cmd *cobra.Command, r *command.Client, name s
 	err = c.Print(cmd.OutOrStdout(), body, func(w io.Writer, _ bool) error {
 		for i := range list.Things {
 			t := &list.Things[i]
-			printLines(w, slices.Concat(explainThing(t), explainParts(fetchParts(ctx, r, t, query)), []string{"For more, see " + command.StatusCommand(t) + "."}))
+			d := fetchDescription(ctx, r, t.Kind, t.Name, query)
+			more := []string{"For more, see " + command.StatusCommand(t) + "."}
+			printLines(w, slices.Concat(explainThing(t), explainParts(d.Parts), explainUncounted(d.History), more))
 		}
 		if len(mail) > 0 {
 			printLines(w, mail)
@@ -119,15 +122,48 @@ func hintAtID(ctx context.Context, r *command.Client, name string, refusal error
 	return hintAtAgent(ctx, r, name, r.HintAtLock(ctx, name, refusal))
 }
 
-// fetchParts returns the first parts of a thing, or none if they cannot be read.
-func fetchParts(ctx context.Context, r *command.Client, t *wire.Thing, query url.Values) []wire.Thing {
+// fetchDescription returns the description of a thing, or an empty one if it cannot be read.
+func fetchDescription(ctx context.Context, r *command.Client, kind, name string, query url.Values) *wire.Description {
 	query = maps.Clone(query)
-	query["kind"], query["name"] = []string{t.Kind}, []string{t.Name}
+	query["kind"], query["name"] = []string{kind}, []string{name}
 	d, _, err := command.RequestJSON[wire.Description](ctx, r, command.Request{Path: wire.PathDescribe, Query: query})
 	if err != nil {
+		return new(wire.Description)
+	}
+	return d
+}
+
+// explainUncountedOf is explainUncounted for the machine or the job that a lease stands for.
+func explainUncountedOf(ctx context.Context, r *command.Client, l *wire.Lease, job *wire.Job) []string {
+	ctx, cancel := context.WithTimeout(ctx, thingTimeout)
+	defer cancel()
+
+	if node := catalog.MachineName(l.ID); node != "" {
+		return explainUncounted(fetchDescription(ctx, r, thing.Machine, node, url.Values{}).History)
+	}
+	if job.ID != "" {
+		return explainUncounted(fetchDescription(ctx, r, thing.Job, job.ID, url.Values{}).History)
+	}
+	return nil
+}
+
+// explainUncounted names the time that counts neither as available nor as unavailable. The history may be nil.
+func explainUncounted(h *wire.Outages) []string {
+	if h == nil {
 		return nil
 	}
-	return d.Parts
+
+	var parts []string
+	if h.SilencedMS > 0 {
+		parts = append(parts, words.Milliseconds(h.SilencedMS)+" of silenced outages")
+	}
+	if h.ExcusedMS > 0 {
+		parts = append(parts, words.Milliseconds(h.ExcusedMS)+" of excused time")
+	}
+	if parts == nil {
+		return nil
+	}
+	return []string{"Its availability in the last 90 days leaves out " + strings.Join(parts, " and ") + "."}
 }
 
 func explainThing(t *wire.Thing) []string {

@@ -362,13 +362,8 @@ func uncountedTime(h *wire.Outages) (text string) {
 	if h.SilencedMS > 0 {
 		text += "; " + span(h.SilencedMS) + " more silenced"
 	}
-
-	var excusedMS int64
-	for _, e := range h.Excused {
-		excusedMS += int64(cmp.Or(e.To, h.Until) - e.From)
-	}
-	if excusedMS > 0 {
-		text += "; " + span(excusedMS) + " excused"
+	if h.ExcusedMS > 0 {
+		text += "; " + span(h.ExcusedMS) + " excused"
 	}
 	return text
 }

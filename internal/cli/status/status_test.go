@@ -355,9 +355,8 @@ func TestDescriptionShowsSilencedAndExcusedTime(t *testing.T) {
 	const minute, until = 60_000, wire.Time(1_800_000_000_000) // 2027-01-15 08:00 UTC
 	web := troubled(thing.Service, "web", thing.Down)
 	history := &wire.Outages{
-		Since: until - 90*24*60*minute, Until: until, Count: 1, TotalMS: 3 * minute, SilencedMS: 7 * minute,
+		Since: until - 90*24*60*minute, Until: until, Count: 1, TotalMS: 3 * minute, SilencedMS: 7 * minute, ExcusedMS: 15 * minute,
 		Outages: []wire.OutageSpan{{From: until - 60*minute, To: until - 50*minute, Incident: 3, SilencedMS: 7 * minute}},
-		Excused: []wire.OutageSpan{{From: until - 40*minute, To: until - 30*minute}, {From: until - 5*minute}},
 	}
 	(&fakeNode{things: []wire.Thing{web}, others: map[string]any{wire.PathDescribe: wire.Description{Thing: web, History: history}}}).start(t)
 
