@@ -172,7 +172,7 @@ func PruneCounts(view ledger.View) *registry.WriteIncidents {
 	c := new(registry.WriteIncidents)
 	for _, r := range records {
 		days := tables.DecodeRunHistory(r.Value).Days
-		isOld := len(days) == 0 || days[len(days)-1].Day < oldest
+		isOld := len(days) == 0 || days[0].Day < oldest
 		if isOld && len(c.Records) < maxPrunedCounts {
 			c.If = append(c.If, r) // unless the job has just run again
 			c.Records = append(c.Records, tables.Record{Key: r.Key})

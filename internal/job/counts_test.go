@@ -164,7 +164,7 @@ func TestALateResultMovesItsRunToItsOwnDay(t *testing.T) {
 	r.play(t, "ok a")
 
 	days := r.Replica.Tables().RunsOf("a", "job").Days
-	if len(days) != 2 || days[0].Bad != 0 || days[1].Good != 1 {
+	if len(days) != 2 || days[1].Bad != 0 || days[0].Good != 1 {
 		t.Errorf("got %+v, want no run on the first day, and a good one on the second", days)
 	}
 }

@@ -58,7 +58,7 @@ func ReadDayRuns(r *record.Reader) []DayRuns {
 // RunHistory is a record of the table RunCounts.
 type RunHistory struct {
 	Since int64     // the wall time of the first count; 0 if there is no record
-	Days  []DayRuns // oldest first
+	Days  []DayRuns // newest first
 }
 
 // DecodeRunHistory returns the zero value for a value that is empty or damaged.
@@ -77,16 +77,43 @@ func (h *RunHistory) encode() string {
 }
 
 // add applies a change. A run from before the first count cannot be taken back.
+func (d *DayRuns) add(change DayRuns) {
+	d.Good = max(0, d.Good+change.Good)
+	d.Bad = max(0, d.Bad+change.Bad)
+}
+
 func (h *RunHistory) add(change DayRuns) {
-	i, found := slices.BinarySearchFunc(h.Days, change.Day, func(d DayRuns, day int64) int { return cmp.Compare(d.Day, day) })
+	i, found := slices.BinarySearchFunc(h.Days, change.Day, func(d DayRuns, day int64) int { return cmp.Compare(day, d.Day) })
 	if !found {
 		h.Days = slices.Insert(h.Days, i, DayRuns{Day: change.Day})
 	}
 
-	d := &h.Days[i]
-	d.Good = max(0, d.Good+change.Good)
-	d.Bad = max(0, d.Bad+change.Bad)
-	h.Days = h.Days[max(0, len(h.Days)-MaxRunDays):]
+	h.Days[i].add(change)
+	h.Days = h.Days[:min(len(h.Days), MaxRunDays)]
+}
+
+// addToNewestDay is RunHistory.add for an encoded history, whose other days it only copies. That is what most pings
+// need. It returns false if the change is about another day.
+func addToNewestDay(value string, change DayRuns) (_ string, ok bool) {
+	var buffer [6 * binary.MaxVarintLen64]byte
+	head := buffer[:copy(buffer[:], value)]
+
+	r := record.NewReader(head)
+	r.Varint()  // Since
+	r.Uvarint() // the number of days
+	newest := DayRuns{Day: r.Varint()}
+	countsStart := len(head) - r.Len()
+
+	newest.Good, newest.Bad = r.Varint(), r.Varint()
+	countsEnd := len(head) - r.Len()
+	if r.Failed() || newest.Day != change.Day {
+		return "", false
+	}
+
+	newest.add(change)
+	head = binary.AppendVarint(head[:countsStart], newest.Good)
+	head = binary.AppendVarint(head, newest.Bad)
+	return string(head) + value[countsEnd:], true
 }
 
 // RunsOf returns the daily counts of a job.
@@ -101,19 +128,29 @@ func (r *Reader) HasJobRecord(ns, id string) bool {
 
 // CountRuns changes the daily counts of a job at a wall time. A job beyond the limits gets none.
 func (s *Store) CountRuns(ns, id string, wall int64, changes ...DayRuns) {
-	h := s.RunsOf(ns, id)
-	if h.Since == 0 && !s.admitsCounts(ns, id) {
+	// The names may share the memory of a lease.
+	key := Key{Table: RunCounts, NS: strings.Clone(ns), Name: strings.Clone(id)}
+	value := s.Get(key)
+	if value == "" && !s.admitsCounts(ns, id) {
 		return
 	}
 
-	h.Since = cmp.Or(h.Since, wall)
 	for _, change := range changes {
-		h.add(change)
+		value = withRuns(value, wall, change)
+	}
+	s.Put(Record{Key: key, Value: value})
+}
+
+// withRuns returns an encoded history after a change at a wall time.
+func withRuns(value string, wall int64, change DayRuns) string {
+	if changed, ok := addToNewestDay(value, change); ok {
+		return changed
 	}
 
-	// The names may share the memory of an entry.
-	key := Key{Table: RunCounts, NS: strings.Clone(ns), Name: strings.Clone(id)}
-	s.Put(Record{Key: key, Value: h.encode()})
+	h := DecodeRunHistory(value)
+	h.Since = cmp.Or(h.Since, wall)
+	h.add(change)
+	return h.encode()
 }
 
 func (s *Store) admitsCounts(ns, id string) bool {
