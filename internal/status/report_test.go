@@ -121,6 +121,19 @@ func TestReportKnowsAServiceThatOnlyIncidentsRemember(t *testing.T) {
 	}
 }
 
+func TestReportTellsAWatchedServiceFromOneThatRuns(t *testing.T) {
+	w := newWorld(t)
+	w.play("work a shop:watched; serve b web; 10m")
+
+	watched := map[string]bool{}
+	for _, row := range w.report(0, 10).Things {
+		watched[row.Name] = row.Watched
+	}
+	if got, want := fmt.Sprint(watched), "map[shop:true web:false]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 func TestReportCountsNothingBeforeThe90Days(t *testing.T) {
 	w := newWorld(t)
 	w.play("serve a web; 2400h") // 100 days
