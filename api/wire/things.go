@@ -130,9 +130,9 @@ type Outages struct {
 	Until   Time         `json:"until"`
 	Count   int          `json:"count"`
 	TotalMS int64        `json:"total_ms"` // without SilencedMS
-	Outages []OutageSpan `json:"outages"` // oldest first
-	Unknown []OutageSpan `json:"unknown"` // the times whose records are gone, oldest first
-	Excused []OutageSpan `json:"excused"` // the times in which it was retired, stopped cleanly or had a minimum of 0, oldest first
+	Outages []OutageSpan `json:"outages"`  // oldest first
+	Unknown []OutageSpan `json:"unknown"`  // the times whose records are gone, oldest first
+	Excused []OutageSpan `json:"excused"`  // the times in which it was retired, stopped cleanly or had a minimum of 0, oldest first
 
 	// SilencedMS is the part of the outages that was planned maintenance.
 	SilencedMS int64 `json:"silenced_ms,omitempty"`
