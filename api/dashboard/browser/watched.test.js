@@ -72,22 +72,35 @@ test('a watched service has watchers instead of instances, and is unknown withou
   await tab.visit('#/', /./);
   await tab.expectText('[data-service=shop] header p', /^unknown .*watched by no agent$/);
   assert.doesNotMatch(await tab.expectText('.summary', /./), /stopped/);
+
+  // The machine that died last names the service.
+  const incident = await eventually(async () => {
+    /** @type {import('../static/incident.js').Incidents} */
+    const { incidents } = await node.request('GET', '/v1/incidents');
+    return incidents.find(({ advice }) => advice) ?? assert.fail('got no incident with advice, want one');
+  });
+  await tab.visit(`#/incidents/${incident.id}`, /^Machine (east|west) is dead$/);
+  await tab.expectText('main', /Nobody watches .*shop/);
 });
 
 test('a watched service and one that runs keep their pages apart under one name', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
-  await register(node, 'shop-1');
   const { broken } = await watchShop(t, node, ['east']);
+  await tab.visit('#/service/shop', /^shop is up$/);
   await runCommand('expect', 'service', 'shop', '--grace=1s', '--addr', node.url);
-  await eventually(async () => assert.equal((await node.request('GET', '/v1/things?kind=service')).things.length, 2));
 
-  await tab.visit('#/service/shop:watched', /^shop:watched is up$/);
-  await tab.expectText('[aria-label=Watchers] .row-id', /^shop@east$/);
   broken.add('/east');
-  await tab.expectText('h1', /^shop:watched is down$/);
   await tab.page.locator('.outages').getByRole('link', { name: /^Events/ }).click();
-  await tab.expectText('.event-rows', /^(?!.*shop-1).*shop@east/);
+  await tab.expectText('.event-rows', /shop@east .* became unhealthy/);
+
+  await register(node, 'shop-1');
+  await tab.visit('#/incidents', /open/);
+  await tab.page.getByRole('link', { name: 'Service shop is down' }).click();
+  await tab.expectText('.lead', /^Watched service shop:/);
+  await tab.page.locator('.lead').getByRole('link', { name: 'shop', exact: true }).click();
+  await tab.expectText('h1', /^shop:watched is down$/);
+  await tab.expectText('[aria-label=Watchers] .row-id', /^shop@east$/);
 
   await tab.visit('#/service/shop', /^shop is up$/);
   await tab.expectText('[aria-label=Instances] .row-id', /^shop-1$/);

@@ -112,7 +112,7 @@ export class InstanceList {
     const { value, error } = this.page;
     const title = this.#listsWatchers ? 'Watchers' : 'Instances';
 
-    return html`<section class="instances" aria-label=${title}>
+    return html`<section class="instances ${this.#listsWatchers ? 'watchers' : ''}" aria-label=${title}>
       <header class="section-bar"><h2>${title}</h2>${stateFilter(this.#filter, value?.states ?? {})}${tagFilter(this.route, value?.instances ?? [])}</header>
       ${value && error?.status !== 400 ? this.#table(value) : html`<p class="list-empty soft">${error ? errorSentence(error) : 'Loading…'}</p>`}
     </section>`;
@@ -128,7 +128,7 @@ export class InstanceList {
     const scale = windowScale(window, room - idWidth);
     return html`<div class=${contentWidth() >= WIDE ? '' : 'stacked'} .style=${`--id: ${idWidth}px; --line-width: ${scale.width}px`}>
         <div class="axis instance-axis" aria-hidden="true">
-          <span>${zoneName()}</span>${axisLabels(scale)}<span class="row-details"><span>State</span><span>${this.#listsWatchers ? nothing : 'Address'}</span><span>Tags</span></span>
+          <span>${zoneName()}</span>${axisLabels(scale)}<span class="row-details"><span>State</span><span>Address</span><span>Tags</span></span>
         </div>
         ${this.#rows(instances, { idWidth, scale })}
       </div>

@@ -15,6 +15,12 @@ export const isWatcher = ({ service = '' }) => service.endsWith(SUFFIX);
 export const plainName = (service) => (isWatcher({ service }) ? service.slice(0, -SUFFIX.length) : service);
 
 /**
+ * Returns a name that finds a watched service, also beside a service that runs under its plain name.
+ * @param {string} name
+ */
+export const watchedName = (name) => plainName(name) + SUFFIX;
+
+/**
  * Returns the service that the leases of a service have. Routes about leases and events need it.
  * @param {Thing} thing
  */
