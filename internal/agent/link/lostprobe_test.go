@@ -78,11 +78,13 @@ func TestALostProbeIsNoOutage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 				target := &lossyTarget{hangs: test.hangs}
+				check := catalog.Check{ID: "port", Name: "port", Interval: interval}
+				check.Probe = &catalog.Probe{TCP: "192.0.2.1:80", SuccessBeforePassing: test.passes}
 				if test.first {
+					check.Interval = 24 * time.Hour // so that no regular probe follows soon
 					target.losses.Store(test.losses)
 				}
-				p := &catalog.Probe{TCP: "192.0.2.1:80", SuccessBeforePassing: test.passes}
-				c.startProbingAgent(target, catalog.Check{ID: "port", Name: "port", Interval: interval, Probe: p})
+				c.startProbingAgent(target, check)
 
 				if !test.first {
 					sleep(interval + time.Second) // the first interval is random

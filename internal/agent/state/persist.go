@@ -183,7 +183,9 @@ func (s *Store) confirmProbes(states map[string]checkState, recent bool) {
 		if c := m.check; c.Probe != nil && states[id].Status != catalog.Critical && (!recent || !s.refuses(c.Probe)) {
 			probing.Go(func() {
 				o := s.probeOnce(ctx, c)
-				if c.Status, c.Output = o.Status, o.Output; c.Status == catalog.Critical && ctx.Err() != nil {
+				c.Status = o.Status
+				c.Output = o.Output
+				if c.Status == catalog.Critical && ctx.Err() != nil {
 					if recent {
 						return
 					}

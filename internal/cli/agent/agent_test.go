@@ -23,6 +23,7 @@ func TestWrongFlagsSayWhatToDo(t *testing.T) {
 		"--ttl 25h":                     "at most",
 		"--consul-addr localhost:85000": "HOST:PORT",
 		"--consul-addr 8500":            "HOST:PORT",
+		"--monitor-addr 7704":           "or :PORT for all addresses",
 		"--consul-addr :8500":           "--consul-token-file, or --insecure",
 		"--consul-datacenter a/b":       "consul-datacenter",
 		"--dns-addr 8600":               "host:port",
