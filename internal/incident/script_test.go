@@ -33,6 +33,7 @@ const (
 //	broken web-3              a server fails before it was healthy; booting registers one that is critical
 //	agent db1                 start the agent of a machine
 //	serves db1 web-1          it registers a server
+//	watches w1 shop           it registers the watcher shop@w1; doubts registers one that is critical, and runs a server with that id
 //	keep web-1                a kept drain
 //	says db1 disk pg-1        its meta has a failed check, or certificates; returns registers it with that meta
 //	kill web-1                see World.Act and exits for more verbs
@@ -98,6 +99,10 @@ func (p *player) play(step string) {
 	case "on":
 		for _, id := range args[1:] {
 			p.Register(id, p.ChildOf(args[0], serviceOf(id)))
+		}
+	case "watches", "doubts", "runs":
+		for _, service := range args[1:] {
+			p.playFileService(verb, args[0], service)
 		}
 	case "serves":
 		for _, id := range args[1:] {
