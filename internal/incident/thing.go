@@ -165,6 +165,8 @@ func (in *Incident) Reason() string {
 		return detail
 	case !in.HasMembers() && latest.where() != "":
 		return "it ran" + latest.where() + ", and " + latest.Undated()
+	case !in.HasMembers() && in.LeftUnwatched.count() > 0:
+		return latest.Undated() + "; nobody watches " + words.Count(in.LeftUnwatched.count(), "service") + " now"
 	case !in.HasMembers():
 		return latest.Undated()
 	case onlyStart && latest.Cause == wire.IncidentCritical:

@@ -22,6 +22,8 @@ type serviceList struct {
 	More  int      `json:"more,omitempty"`
 }
 
+func (l serviceList) count() int { return len(l.Names) + l.More }
+
 func (l serviceList) with(name string) *serviceList {
 	if len(l.Names) == maxUnwatchedNames {
 		l.More++
@@ -75,7 +77,7 @@ func (e *Engine) machineInTrouble(s *subject) *subject {
 func (in *Incident) describeUnwatched() string {
 	l := in.LeftUnwatched
 	switch {
-	case !in.IsOpen() || len(l.Names)+l.More == 0:
+	case !in.IsOpen() || l.count() == 0:
 		return ""
 	case len(l.Names) == 0:
 		return "Nobody watches " + words.Count(l.More, "service") + " now."

@@ -14,6 +14,7 @@ var Statuses = []string{wire.StatusDown, wire.StatusDegraded, wire.StatusStopped
 // Row is the health of a service, with references to the records that a response adds to it.
 type Row struct {
 	wire.ServiceHealth
+	LeaseService   string   // differs from Service if that is watched
 	LastDeathEpoch uint64   // 0 for none
 	Examples       []string // some ids that need attention
 }
@@ -130,6 +131,7 @@ func (s *Snapshot) row(ns string, svc *service, w wire.Window) Row {
 		Counts:      svc.counts,
 		Deaths:      svc.deathsSince(int64(w.Since)),
 	}}
+	r.LeaseService = svc.leaseService()
 	s.measure(ns, svc, w, &r.ServiceHealth)
 
 	if r.Status == wire.StatusOK && svc.hasRecovered(w) {

@@ -135,6 +135,7 @@ func (s *service) describeWatched(t *wire.Thing) {
 		t.State, t.Reason = thing.Stopped, "it was removed from its agent's file"
 	default:
 		t.State, t.Reason = thing.Unknown, incident.NoWatcher
+		t.Since = max(t.Since, wire.Time(s.now))
 	}
 }
 

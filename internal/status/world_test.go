@@ -105,6 +105,10 @@ func (w *world) command(verb, id, service, other string) registry.Command {
 		if grant.Spec.Port = 80; other != "" {
 			grant.Spec.Parent = parent(catalog.MachineID(other))
 		}
+	case "watch", "run": // SERVICE MACHINE, as its agent's file has it
+		grant.ID = id + "@" + service
+		grant.Spec = (&catalog.Service{Service: id, Watched: verb == "watch"}).LeaseSpec("10.0.0.5")
+		grant.Spec.Parent = parent(catalog.MachineID(service))
 	case "work": // ID [SERVICE [HOST]]
 		if other != "" {
 			grant.Spec.Meta = []lease.Pair{{Key: hostname.MetaKey, Value: other}}

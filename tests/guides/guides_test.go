@@ -38,6 +38,7 @@ func runRecipes(s *site) {
 	s.inNamespace("cron", "cron", reportRuns)
 	s.inNamespace("alerts", "alerts", letAServerDie)
 	s.inNamespace("urls", "urls", watchAURL)
+	s.inNamespace("conditions", "conditions", breakEachCondition)
 	s.inNamespace("agent", "agent", deployBesideAnAgent)
 	s.inNamespace("devices", "devices", commandValves)
 	for _, language := range []string{"go", "python", "js"} {

@@ -12,7 +12,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/status"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -160,7 +159,7 @@ func (s summary) completeRows(r *exchange.Request, rows []status.Row) []wire.Ser
 	for i, row := range rows[:min(len(rows), describedServices)] {
 		for _, id := range row.Examples {
 			r.View(func(replica *registry.Replica, mono time.Duration) {
-				if in, known := instances.Describe(replica, mono, r.NS, id, int64(s.window.Since)); known && catalog.ServiceName(in.Service) == catalog.ServiceName(row.Service) {
+				if in, known := instances.Describe(replica, mono, r.NS, id, int64(s.window.Since)); known && in.Service == row.LeaseService {
 					in.Certificate = withoutDetails(in.Certificate)
 					list[i].Instances = append(list[i].Instances, in)
 				}
