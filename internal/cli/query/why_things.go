@@ -130,6 +130,12 @@ func fetchDescription(ctx context.Context, r *command.Client, kind, name string,
 	if err != nil {
 		return new(wire.Description)
 	}
+
+	if d.Watched {
+		for i := range d.Parts {
+			d.Parts[i].Kind = "watcher"
+		}
+	}
 	return d
 }
 
