@@ -136,11 +136,11 @@ test('an outage during a silence is shown apart, and lowers no percentage', asyn
   const node = await startDev();
   const tab = await openTab(t, node);
   await register(node, 'web-1');
-  await runCommand('expect', 'service', 'web', '--grace=1s', '--addr', node.url);
   await node.request('POST', '/v1/silences', { match: 'service', name: 'web', for_ms: HOUR_MS });
-  await evict(node, 'web-1');
+  await runCommand('expect', 'service', 'web', '--grace=1s', '--addr', node.url);
+  await tab.visit('#/service/web', /^web is up$/);
 
-  await tab.visit('#/service/web', /^web is down$/);
+  await evict(node, 'web-1');
   await tab.expectText('.availability', /^Available 100 % .* it was down during a silence\. That time does not count\. Down .*, silenced/);
   await link(tab, '90 days').click();
   await tab.expectText('.outage-strip', /1 outage, silenced\..* it was down during a silence\..* not over yet, silenced$/);
