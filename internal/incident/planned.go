@@ -75,7 +75,10 @@ func (s *subject) followedEnd(end, silencedUntil wire.Time) (_ wire.Time, lasts 
 // before this evaluation.
 func (s *subject) logSilences(hadOutage bool) {
 	e, r := s.engine, s.record
-	if len(e.silences) == 0 && r.silences == nil || !r.hasAvailability() || r.finding.Warning {
+	if len(e.silences) == 0 && r.silences == nil {
+		return
+	}
+	if !r.hasAvailability() || r.finding.Warning {
 		return
 	}
 
