@@ -80,7 +80,7 @@ func breakEachCondition(s *site) {
 
 	const allUp = "rollcall status services -o json | jq -e '[.things[] | select(.watched and .count == 2)] | length == 3'"
 	s.await(allUp)
-	s.run("rollcall alive --service shop -o json | jq -e '.alive == []'")
+	s.run("(rollcall alive shop -o json || true) | jq -e '.alive == []'")
 
 	for _, c := range []struct{ fault, service, says string }{
 		{"empty shop", "shop", "body_contains"},
