@@ -13,12 +13,16 @@ import (
 // time or a counter there, and every published change wakes the watchers of the service.
 const outputEvery = 5 * time.Minute
 
+// quickOutputs is how many changes of output are not deferred while a watched service fails. They say which of its
+// conditions fails now, and no reader of the catalog wakes for them.
+const quickOutputs = 3
+
 // publish brings the published record of a key up to date. Unless due is set, it defers a change
 // of output alone.
 func (s *Store) publish(key string, due bool) {
 	r, old := publicRecord(s.local.records[key]), s.published.records[key]
 	timer := s.deferred[key]
-	if !due && onlyOutputDiffers(old, r) {
+	if !due && s.defersChange(key, old, r) {
 		if timer == nil {
 			s.deferred[key] = time.AfterFunc(outputEvery/2+rand.N(outputEvery), func() {
 				s.mu.Lock()
@@ -35,6 +39,20 @@ func (s *Store) publish(key string, due bool) {
 	if fitOutput(r); !reflect.DeepEqual(r, old) {
 		s.published.set(key, r)
 	}
+}
+
+// defersChange reports whether the change of a published record can wait.
+func (s *Store) defersChange(key string, old, r *catalog.Record) bool {
+	if !onlyOutputDiffers(old, r) {
+		delete(s.quickOutputs, key)
+		return false
+	}
+
+	isQuick := r.IsWatched() && r.IsCritical() && s.quickOutputs[key] < quickOutputs
+	if isQuick {
+		s.quickOutputs[key]++
+	}
+	return !isQuick
 }
 
 // publicRecord returns a copy of r without what only the agent needs, or nil if the cluster shall not have it.

@@ -59,6 +59,7 @@ type Store struct {
 	definitions      map[string][]byte   // the result of encodeDefinition, by key
 	monitors         map[string]*monitor // by the id of the check
 	deferred         map[string]*time.Timer
+	quickOutputs     map[string]int  // by key; see defersChange
 	unsaved          map[string]bool // the keys whose file is out of date
 	saveTimer        *time.Timer
 	saveAt           time.Time // when saveTimer fires; zero if the disk is up to date
@@ -105,7 +106,8 @@ func Open(cfg Config) (*Store, error) {
 		warnings: loglimit.New(warnEvery, MaxChecks), pacer: pacer{epoch: time.Now(), turn: make(chan struct{}, 1)}, closing: make(chan struct{}),
 		local: view{records: map[string]*catalog.Record{}}, published: view{records: map[string]*catalog.Record{}},
 		definitions: map[string][]byte{}, monitors: map[string]*monitor{}, deferred: map[string]*time.Timer{},
-		unsaved: map[string]bool{}, saveTimer: time.NewTimer(time.Hour),
+		quickOutputs: map[string]int{},
+		unsaved:      map[string]bool{}, saveTimer: time.NewTimer(time.Hour),
 	}
 	s.saveTimer.Stop()
 	s.node.Store(newNode(cfg))

@@ -356,6 +356,25 @@ func TestLimits(t *testing.T) {
 	}
 }
 
+func TestNewReasonOfAWatchedFailureIsNotDeferred(t *testing.T) {
+	inBubble(t, "", func(b *bench) {
+		b.must(b.register("a", ttlCheck("a1", time.Hour)))
+		b.must(b.Update(t.Context(), b.key("a"), func(e *catalog.Edit) error { e.Record.Service.Watched = true; return nil }))
+
+		for range 2 {
+			b.report("a1", "passing", "")
+			var published []string
+			for _, output := range []string{"a", "b", "b", "c", "d", "e"} {
+				b.report("a1", "critical", output)
+				published = append(published, b.public("a1").Output)
+			}
+			if got, want := strings.Join(published, ""), "abbcdd"; got != want {
+				t.Errorf("got the outputs %s, want %s", got, want)
+			}
+		}
+	})
+}
+
 func TestOutputsNeverMakeARecordTooLarge(t *testing.T) {
 	inBubble(t, "", func(b *bench) {
 		for i := range 8 {
