@@ -13,6 +13,10 @@ import (
 // Silences are deleted when they end, so a record logs when they have covered its subject. The latest span ends with
 // the present silence, and changes if that is extended or ended early. PlannedPart applies the rule to that log.
 
+// wallJitterMS covers the small changes in the offset between the engine's clock and the wall clock. Without it, an
+// outage that a script begins right after its silence may be dated before that.
+const wallJitterMS = 100
+
 // PlannedPart returns the beginning of one of the incident's outages that was planned maintenance. It may be empty.
 func (in *Incident) PlannedPart(outage spans.Span) spans.Span {
 	outage.To = min(outage.To, in.Silences.endOfSpanAt(outage.From))
@@ -49,7 +53,7 @@ func (p *Phase) PlannedPart() spans.Span {
 // present list for the time of its replay, which may be before some of them were set.
 func (e *Engine) noteSilencesSet(list []wire.Silence) {
 	if e.started {
-		e.silencesSince = e.wallNow()
+		e.silencesSince = e.wallNow() - wallJitterMS
 		return
 	}
 

@@ -169,3 +169,14 @@ func TestSilencedTimeCountsNeitherWayInTheHealthOfAService(t *testing.T) {
 		t.Errorf("got the outages %+v, want one that was silenced for an hour", a.Outages)
 	}
 }
+
+func TestOutageRightAfterItsSilenceIsPlanned(t *testing.T) {
+	w := newWorld(t)
+	w.play("serve a web; 1m; mute web 10; fail a")
+	w.Wall -= 5 // the two clocks never agree exactly
+	w.play("3m")
+
+	if down := w.inMinutes(w.accountFor("service web").unplanned()); down != "" {
+		t.Errorf("got %q down, want nothing", down)
+	}
+}

@@ -60,7 +60,7 @@ function machineBody(route, machine) {
   const problems = agent?.problems?.map((problem) => html`<p class="end">${problem}</p>`);
 
   return html`${outageStrip(machine.history, monthLink(machine))}
-    ${partsSection(route, machine, { title: 'Services and jobs', none: dead ? 'Nothing is known to have died with it.' : 'None is known to run here.', columns: PART_COLUMNS })}
+    ${partsSection(route, machine, { title: 'Services and jobs', none: dead ? 'Nothing is known to have run on it.' : 'None is known to run here.', columns: PART_COLUMNS })}
     <div class="lease-columns">
       <section aria-label="Checks"><h2>${dead || currentTrouble() ? 'Last known checks' : 'Checks'}</h2>
         ${checks.length ? html`<ul class="runs">${checks.map((check) => checkItem(check, dead))}</ul>` : html`<p class="soft">No check is known.</p>`}
