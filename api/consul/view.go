@@ -112,7 +112,8 @@ func describeCheck(r *storedRecord) *instance {
 // describeInstance returns the instance of an id with the lease l, or nil if there is none.
 func (m *mirror) describeInstance(id string, l *lease.Lease) *instance {
 	r := m.shownRecord(catalog.ServicePrefix + id)
-	if r != nil && r.IsWatched() && (l == nil || catalog.IsMarked(l)) {
+	hasForeignLease := l != nil && !catalog.IsMarked(l)
+	if r != nil && r.IsWatched() && !hasForeignLease {
 		return nil
 	}
 	if r == nil && catalog.IsMarked(l) && strings.HasPrefix(l.Spec.Parent.ID, catalog.MachineID("")) {

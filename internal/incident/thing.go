@@ -60,7 +60,9 @@ func (in *Incident) condition() (state, detail string) {
 	if state, detail := in.watchedCondition(); state != "" {
 		return state, detail
 	}
+
 	latest := latestFailure(in.Failures, in.Cause)
+	hasInstances := in.Subject.Kind == wire.SubjectService && !in.Watched
 
 	switch kind := in.Subject.Kind; {
 	case in.Cause == wire.IncidentOverflow:
@@ -92,7 +94,7 @@ func (in *Incident) condition() (state, detail string) {
 		return thing.Degraded, words.Count(in.Healthy, "healthy instance") + ", but a new one could not start"
 	case latest.Cause == wire.IncidentCrashLoop && in.Healthy > 0:
 		return thing.Restarting, ""
-	case latest.Cause == wire.IncidentCritical && latest.HealthySince == 0 && kind == wire.SubjectService && !in.Watched:
+	case latest.Cause == wire.IncidentCritical && latest.HealthySince == 0 && hasInstances:
 		return thing.Degraded, latest.ID + " failed its check"
 	case in.IsCalledOff() && in.Memo.Ending == wire.OutcomePaused:
 		return thing.Paused, ""

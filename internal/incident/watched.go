@@ -98,7 +98,7 @@ func (s *subject) requiredWatchers() int {
 // followWatcherStop warns when the last watcher has been stopped for the grace period. It returns its next time.
 func (s *subject) followWatcherStop() (next int64) {
 	r := s.record
-	if !s.policy().watched || !s.isStopped() || r.stop.Warned || !s.isUnwatched() {
+	if !s.isUnwatched() || !s.isStopped() || r.stop.Warned {
 		return never
 	}
 	if graceEnd := r.stop.At + s.graceMS(); s.isBefore(graceEnd) {

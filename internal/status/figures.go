@@ -73,7 +73,8 @@ func (s *Snapshot) FiguresOf(ns, name string) ServiceFigures {
 
 	t := s.Service(ns, name)
 	f.Alive = max(f.Alive, t.Count) // the incident of a fleet counts its devices
-	f.Down = t.Count == 0 && t.Incident != 0 && !t.Silenced && !svc.open.IsOnlyUnwatched()
+	hasNone := t.Count == 0 && !svc.open.IsOnlyUnwatched()
+	f.Down = hasNone && t.Incident != 0 && !t.Silenced
 	return f
 }
 

@@ -111,7 +111,7 @@ type accountReader struct {
 }
 
 func (r *accountReader) readIncident(in *incident.Incident) {
-	if in.Watched && !r.sources.watched || !in.Watched && !r.sources.running {
+	if !r.sources.include(in) {
 		return
 	}
 

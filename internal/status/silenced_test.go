@@ -176,7 +176,8 @@ func TestOutageRightAfterItsSilenceIsPlanned(t *testing.T) {
 	w.Wall -= 5 // the two clocks never agree exactly
 	w.play("3m")
 
-	if down := w.inMinutes(w.accountFor("service web").unplanned()); down != "" {
+	a := w.accountFor("service web")
+	if down := w.inMinutes(a.unplanned()); down != "" {
 		t.Errorf("got %q down, want nothing", down)
 	}
 }

@@ -177,6 +177,13 @@ type sources struct {
 	watched bool // the incidents and the phases of the watched service
 }
 
+func (from sources) include(in *incident.Incident) bool {
+	if in.Watched {
+		return from.watched
+	}
+	return from.running
+}
+
 func (s *Snapshot) sourcesOf(ns string, k key) sources {
 	if k.kind != thing.Service {
 		return sources{running: true}
@@ -192,7 +199,7 @@ func (s *Snapshot) phasesOf(ns string, subject wire.Subject, from sources) *inci
 	if from.watched {
 		log := s.incidents.PhasesOf(ns, subject, incident.SourceWatched)
 		svc, listed := s.contentsOf(ns).services.find(subject.Name)
-		if log != nil || !from.running || listed && svc.watched {
+		if isWatched := listed && svc.watched; isWatched || log != nil {
 			return log
 		}
 	}
