@@ -78,7 +78,7 @@ func (s *Server) UpdateNode(hr *http.Request, ns, node string, given wire.NodeUp
 	if err := s.catchUp(ctx); err != nil {
 		return wire.NodeState{}, err
 	}
-	s.gateWatched(n.records)
+	watches := s.gateWatched(n.records)
 
 	// The last round finds nothing to do. It sees what an older request wrote before the fence stood.
 	for {
@@ -88,6 +88,7 @@ func (s *Server) UpdateNode(hr *http.Request, ns, node string, given wire.NodeUp
 				err = s.renewLease(plan.anchor.lease)
 			}
 			if err == nil {
+				plan.Watches = watches
 				return plan.NodeState, nil
 			}
 		}
@@ -106,16 +107,16 @@ func (s *Server) UpdateNode(hr *http.Request, ns, node string, given wire.NodeUp
 	}
 }
 
-// gateWatched makes ordinary services of the watched ones until every node knows their rules.
-func (s *Server) gateWatched(records map[string]*catalog.Record) {
-	var rules uint32
-	s.node.View(func(r *registry.Replica, _ time.Duration) { rules = r.Rules() })
+// gateWatched reports whether every node knows the rules of watched services. Until then it makes ordinary services of them.
+func (s *Server) gateWatched(records map[string]*catalog.Record) (known bool) {
+	s.node.View(func(r *registry.Replica, _ time.Duration) { known = r.Rules() >= core.WatchedRules })
 
 	for _, r := range records {
-		if r.IsWatched() && rules < core.WatchedRules {
+		if r.IsWatched() && !known {
 			r.Service.Watched = false
 		}
 	}
+	return known
 }
 
 func (n *nodeUpdate) plan() (*nodePlan, error) {

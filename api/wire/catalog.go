@@ -98,6 +98,8 @@ type NodeUpdate struct {
 type NodeState struct {
 	Revision uint64   `json:"revision"`
 	Keys     []string `json:"keys"` // of all records that the node has
+	// Watches says that the cluster tells watched services from instances. It does so from rules level 7 on.
+	Watches bool `json:"watches,omitempty"`
 }
 
 // Relay is the body of POST /v1/catalog/relay: a request of the Consul API that an agent cannot

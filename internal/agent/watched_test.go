@@ -149,7 +149,7 @@ func TestServiceChangesBetweenWatchedAndRunning(t *testing.T) {
 
 	h.stop()
 	h.startWith(healthyWeb)
-	h.awaitHistory("web alive, web replaced, web:watched alive, web:watched left, web:watched draining, web:watched left retired, web alive")
+	h.awaitHistory("web alive, web replaced, web:watched alive, web:watched left, web alive")
 }
 
 func TestOnlyFilesCanSayWatched(t *testing.T) {

@@ -162,6 +162,9 @@ func (s *subject) follow(t *transition) {
 	if s.policy().watched {
 		s.followWatcher(t)
 	}
+	if t.before.State == Absent {
+		s.succeedNamesake(c.ID)
+	}
 	s.noteDeparture(t)
 	s.followCheck(t, had)
 	s.followAbsence(t)

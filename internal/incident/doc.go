@@ -16,7 +16,7 @@
 // policy.go says how services, locks, machines, jobs, devices and nodes differ under these rules. The special cases
 // of the manual are in start.go (failed starts), finish.go (successes and retirements), takeover.go, kill.go,
 // shutdown.go, reboot.go, reprieve.go (a run missed during a silence), requests.go (per-request locks), nodes.go,
-// finding.go, warns.go, mail.go, and watched.go with unwatched.go (watched services).
+// finding.go, warns.go, mail.go, and for watched services watched.go, unwatched.go and namesakes.go.
 //
 // For availability, downtime.go reads the outages of an incident, and phase.go accounts for the time that no incident
 // covers.

@@ -159,8 +159,8 @@ func (s *subject) followPhase() (next int64) {
 		s.enterMinZero()
 		return never
 	}
-	if s.followUnwatchedPhase(departure) {
-		return never
+	if next, applies := s.followUnwatchedPhase(departure); applies {
+		return next
 	}
 
 	switch p := s.phase(); p.Kind {

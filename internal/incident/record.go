@@ -55,6 +55,8 @@ type identity struct {
 	lockName  string
 	addressed bool
 	watched   bool
+
+	besideRunning bool // see subject.isBesideRunning; it stays, so that the end of an incident has the name of its beginning
 }
 
 // source returns the kind in the key of a finding or of a watched service, and "" for any other subject.
@@ -122,6 +124,7 @@ func (s *subject) refreshCounts() {
 func (s *subject) refreshIdentity() {
 	r := s.record
 	r.device = s.isShownAsDevice()
+	r.besideRunning = r.besideRunning || s.isBesideRunning()
 	r.lockName = cmp.Or(s.declaredLockName(), s.latest.lockName, r.lockName)
 }
 

@@ -65,6 +65,7 @@ func (r *record) stored() *Incident {
 		Addressed: r.addressed,
 		Watched:   r.watched,
 
+		BesideRunning: r.besideRunning,
 		Unwatched:     r.unwatched,
 		LeftUnwatched: valueOf(r.leftUnwatched),
 
@@ -211,6 +212,8 @@ func (in *Incident) identity() identity {
 		lockName:  in.LockName,
 		addressed: in.Addressed,
 		watched:   in.Watched,
+
+		besideRunning: in.BesideRunning,
 	}
 }
 

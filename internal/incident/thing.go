@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/internal/protocol/lockname"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
@@ -26,6 +27,8 @@ func LockNameOf(id, inMeta string) string {
 func (in *Incident) Thing() wire.ThingRef {
 	ref := wire.ThingRef{Kind: cmp.Or(in.Finding.Source, in.Subject.Kind), Name: cmp.Or(in.LockName, in.Subject.Name), Watched: in.Watched}
 	switch {
+	case in.BesideRunning:
+		ref.Name = catalog.WatchersOf(ref.Name)
 	case in.IsAboutRequests():
 		_, host, _ := strings.Cut(in.Subject.Name, " on ")
 		ref.Kind, ref.Name = thing.Client, host

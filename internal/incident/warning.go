@@ -175,6 +175,9 @@ func (w *warning) addShortage(s *subject, since int64) {
 	w.failedAt = s.now()
 }
 
+// addNotice begins a warning that is no step towards flapping.
+func (w *warning) addNotice(s *subject) { w.failedAt = s.now() }
+
 // newTally returns a warning that only counts failures of leases with a TTL. It has no size, and never flaps. Its one
 // round makes the subject remember it after its end.
 func newTally(ttlMS int64) warning { return warning{ttlMS: ttlMS, series: series{rounds: 1}} }

@@ -1,7 +1,8 @@
 package incident
 
 import (
-	"github.com/rollcall/rollcall/api/wire"
+	"strings"
+
 	"github.com/rollcall/rollcall/internal/catalog"
 )
 
@@ -32,8 +33,13 @@ func (l *Lease) reports() bool { return l.State == Healthy || l.State == Critica
 // watchers is what a watched service knows of its watchers.
 type watchers struct {
 	reporting int
-	heardAt   int64  // when the last of them was known to live; 0 while one reports
-	diedWith  string // the id of the agent with which that one has died, or ""
+
+	// These describe the last one that has gone, and are zero while one reports.
+	lastID   string
+	heardAt  int64  // when it was last known to live
+	diedWith string // the id of the agent with which it has died, or ""
+
+	backAt int64 // when one last reported after none had
 }
 
 // isUnwatched reports whether the subject is a watched service on which no watcher reports.
@@ -50,26 +56,24 @@ func (s *subject) followWatcher(t *transition) {
 	}
 
 	switch {
-	case t.after.reports():
-		s.regainWatcher(t.change.ID)
+	case t.after.reports() && !t.before.reports() && w.reporting == 1:
+		s.forgetWatchers()
+		w.backAt = s.now()
 	case w.reporting == 0 && t.before.State != Absent:
 		s.loseLastWatcher(t)
 	}
 }
 
-func (s *subject) regainWatcher(id string) {
+// forgetWatchers forgets how the last watcher has gone.
+func (s *subject) forgetWatchers() {
 	s.engine.noteWatchedAgain(s)
-	s.watchers.heardAt = 0
-	s.watchers.diedWith = ""
-
-	if s.engine.started {
-		s.replaceInstance(id)
-	}
+	s.watchers = watchers{reporting: s.watchers.reporting}
 }
 
 // loseLastWatcher takes a change after which no watcher reports. A drain and a hold are no news.
 func (s *subject) loseLastWatcher(t *transition) {
 	c, w := &t.change, &s.watchers
+	w.lastID = strings.Clone(c.ID)
 	if t.before.reports() {
 		w.heardAt = t.heardAt
 	}
@@ -107,7 +111,7 @@ func (s *subject) followWatcherStop() (next int64) {
 
 	if r.isOnlyShortage() {
 		r.since = s.wall(r.stop.At)
-		r.warning.addShortage(s, r.stop.At)
+		r.warning.addNotice(s)
 	}
 	if !r.warning.hasFailures() {
 		s.listStop()
@@ -122,14 +126,14 @@ func (s *subject) followWatcherStop() (next int64) {
 }
 
 // followUnwatchedPhase logs the time without a watcher. It reports whether the subject is in that phase, or retired
-// from it.
-func (s *subject) followUnwatchedPhase(d departure) bool {
+// from it, and returns its next time.
+func (s *subject) followUnwatchedPhase(d departure) (next int64, applies bool) {
 	current := s.phase().Kind
+	if !s.isUnwatched() && current == PhaseUnwatched {
+		return s.endUnwatchedPhase()
+	}
 	if !s.isUnwatched() {
-		if current == PhaseUnwatched {
-			s.endPhase(s.wallNow())
-		}
-		return false
+		return never, false
 	}
 
 	switch isRetired := d == departedForGood || current == PhaseRetired; {
@@ -144,76 +148,29 @@ func (s *subject) followUnwatchedPhase(d departure) bool {
 		}
 		s.beginPhase(s.newIdentity(), Phase{Kind: PhaseUnwatched, From: s.wall(since)})
 	}
-	return true
+	return never, true
 }
 
-// The expectation of a name belongs to the service that runs under it. Only if there is none does it belong to the
-// watched one, so a watcher never makes up for an instance.
-
-// placeExpectation moves the expectation of the subject's name if it belongs to the other service of that name.
-func (s *subject) placeExpectation() {
-	if s.kind != wire.SubjectService && s.kind != SourceWatched {
-		return
+// endUnwatchedPhase ends that phase once a watcher has a result. A check is critical until its first probe has passed,
+// so a failure counts only if it lasts.
+func (s *subject) endUnwatchedPhase() (next int64, applies bool) {
+	backAt := s.watchers.backAt
+	switch {
+	case s.count() > 0:
+		s.endPhase(s.wall(min(s.reachedAt(1), backAt+briefMS)))
+	case s.isBefore(backAt + briefMS):
+		return backAt + briefMS, true
+	default:
+		s.endPhase(s.wall(backAt))
 	}
-
-	watched := s.engine.subjects[watchedKey(s.ns, s.name)]
-	if watched == nil {
-		return
-	}
-	running := s.engine.subjects[key{s.ns, wire.SubjectService, s.name}]
-	if running == nil {
-		return
-	}
-
-	switch runs := running.members.makeup > ofJobs; {
-	case runs && watched.isExpected():
-		watched.passExpectation(running)
-	case !runs && running.isExpected():
-		running.passExpectation(watched)
-		running.passRecord(watched)
-	}
+	return never, false
 }
 
-// replaceInstance lets a watcher succeed the last instance of a service if it has the same id. The file of its agent
-// has changed then, or the agent was upgraded.
-func (s *subject) replaceInstance(id string) {
-	running := s.engine.subjects[key{s.ns, wire.SubjectService, s.name}]
-	if running == nil || running.lacks.index(id) < 0 {
-		return
+// retireUnwatched retires the services that have lost their last watcher with a machine that is retired.
+func (e *Engine) retireUnwatched(machine *subject) {
+	isLeftBehind := func(s *subject) bool { return s.ns == machine.ns && s.watchers.diedWith == machine.name }
+	for _, s := range e.sortedSubjects(isLeftBehind) {
+		s.departure = departedForGood
+		s.touch()
 	}
-	if running.members.any() || running.checks.any() {
-		return
-	}
-
-	running.members.makeup = ofNothing
-	running.lacks = Lacks{}
-	running.passRecord(s)
-	s.placeExpectation()
-}
-
-func (s *subject) passExpectation(to *subject) {
-	d := s.declaration
-	s.undeclare()
-	to.declare(d)
-
-	s.touch()
-	to.touch()
-}
-
-// passRecord lets a watched service continue the record of the subject, unless it has its own.
-func (s *subject) passRecord(to *subject) {
-	r := s.record
-	if r == nil || to.record != nil {
-		return
-	}
-
-	s.detach()
-	r.watched = true
-	r.warning.resume()
-	to.attach(r)
-	to.lacks = r.lacks.clone()
-
-	s.engine.changes.add(r)
-	s.touch()
-	to.touch()
 }

@@ -73,6 +73,7 @@ func TestLossOfAWatcherIsNoOutage(t *testing.T) {
 		"the return ends the warning":     warned + `5m; agent w1; watches w1 shop; 2s; news: shop@w1 back, service shop recovered; paged:`,
 		"a return that sees it fail":      warned + `agent w1; doubts w1 shop; 29s; paged:; 2s; paged: service shop`,
 		"a second stop warns again":       warned + `agent w1; watches w1 shop; 1h; news: shop@w1 back, service shop recovered; leave agent:w1; 31s; news: shop@w1 missing`,
+		"stops are no flapping":           oneWatcher + strings.Repeat(`leave agent:w1; 1m; agent w1; watches w1 shop; 2s; open:;`, 4),
 		"a silence of the machine counts": oneWatcher + `silence machine w1 1h; leave agent:w1; 59m; news:; 2m; news: shop@w1 missing; paged:`,
 
 		"a declared service pages as missing": oneWatcher + `expect service shop min=1; leave agent:w1; 29s; paged:; 2s; paged: service shop
@@ -94,7 +95,7 @@ func TestWatcherNeverCountsForAServiceThatRuns(t *testing.T) {
 		"also under a minimum":         both + `expect service shop min=1; leave shop-1; 31s; paged: service shop; 1h; open: service shop missing 0/1`,
 		"which the watcher cannot add": both + `expect service shop min=2; 31s; paged: service shop; open: service shop missing 1/2`,
 		"even if the watcher had it":   oneWatcher + `expect service shop min=1; 1m; server shop-1; 1m; leave shop-1; 31s; paged: service shop`,
-		"a failed watch pages as well": both + `critical shop@w1; 31s; paged: service shop; summary: service shop is down: its check fails`,
+		"a failed watch pages as well": both + `critical shop@w1; 31s; paged: service shop:watched; summary: service shop:watched is down: its check fails`,
 		"each has its own incident":    both + `critical shop@w1; fail shop-1; 1m; pass shop@w1; 1m; open: service shop died 0/1`,
 	} {
 		t.Run(name, func(t *testing.T) { run(t, script) })
@@ -112,6 +113,8 @@ func TestUpgradedAgentTurnsInstancesIntoWatchers(t *testing.T) {
 		"also without a restart":  `expect service shop min=1;` + before + `watches w1 shop; 1h; news:; open:`,
 		"a slow one is back":      before + `leave agent:w1; 5m; news: shop@w1 missing; agent w1; watches w1 shop; 2s; open:`,
 		"an open outage goes on":  before + `critical shop@w1; 1m; paged: service shop;` + restart + `doubts w1 shop; 5m; paged:; pass shop@w1; 1m; paged: service shop recovered`,
+		"a rollback is quiet too": oneWatcher + restart + `runs w1 shop; 1h; news:; open:`,
+		"and continues an outage": watchedDown + restart + `runs w1 shop; 1m; paged: service shop recovered; open:`,
 		"and back, without a gap": `expect service shop min=1;` + oneWatcher + `runs w1 shop; 1h; news:; open:`,
 	} {
 		t.Run(name, func(t *testing.T) { run(t, script) })
@@ -122,12 +125,16 @@ func TestTimeWithoutAWatcherIsLogged(t *testing.T) {
 	for name, script := range map[string]string{
 		"from the last sign of life": oneWatcher + `kill agent:w1; 100s; phases: service shop unwatched 300-
 			agent w1; watches w1 shop; 1s; phases: service shop unwatched 300-400`,
-		"a drain counts":         oneWatcher + `drain shop@w1; 1m; pass shop@w1; 1s; phases: service shop unwatched 300-360`,
-		"a restart does not":     oneWatcher + `drain shop@w1; 5s; pass shop@w1; 1s; phases:`,
-		"nor one of two":         twoWatchers + `drain shop@w1; 1h; phases:`,
-		"a removal retires it":   oneWatcher + `retire shop@w1; 1h; phases: service shop retired 300-`,
-		"so does a dismissal":    oneWatcher + `leave shop@w1; 1m; dismiss; 1s; phases: service shop unwatched 300-360, service shop retired 360-`,
-		"a dismissed outage too": watchedDown + `dismiss; 29s; leave shop@w1; 1s; phases: service shop outage 300-360, service shop unwatched 360-`,
+		"a drain counts":       oneWatcher + `drain shop@w1; 1m; pass shop@w1; 1s; phases: service shop unwatched 300-360`,
+		"a restart does not":   oneWatcher + `drain shop@w1; 5s; pass shop@w1; 1s; phases:`,
+		"nor one of two":       twoWatchers + `drain shop@w1; 1h; phases:`,
+		"a removal retires it": oneWatcher + `retire shop@w1; 1h; phases: service shop retired 300-`,
+		"so does a dismissal":  oneWatcher + `leave shop@w1; 1m; dismiss; 1s; phases: service shop unwatched 300-360, service shop retired 360-`,
+		"and the retirement of the machine": oneWatcher + `kill agent:w1; 1m; dismiss; 1s
+			phases: machine w1 retired 360-, service shop unwatched 300-360, service shop retired 360-`,
+		"it lasts until the first pass": oneWatcher + `leave shop@w1; 1m; doubts w1 shop; 2s; pass shop@w1; 1s; phases: service shop unwatched 300-362`,
+		"or until a failure that lasts": oneWatcher + `leave shop@w1; 1m; doubts w1 shop; 20s; phases: service shop unwatched 300-360`,
+		"a dismissed outage too":        watchedDown + `dismiss; 29s; leave shop@w1; 1s; phases: service shop outage 300-360, service shop unwatched 360-`,
 	} {
 		t.Run(name, func(t *testing.T) { runWithLeader(t, script) })
 	}

@@ -108,8 +108,7 @@ type RunCounts struct {
 	KnownSince wire.Time
 }
 
-// CountRuns adds up the UTC days whose middle lies in a range. For today, that is the present if it is earlier.
-// It also works for a job that was retired.
+// CountRuns adds up the UTC days that count for a range. It also works for a job that was retired.
 func CountRuns(view ledger.View, ns, id string, since, until wire.Time) RunCounts {
 	var history tables.RunHistory
 	var now int64
@@ -122,13 +121,14 @@ func CountRuns(view ledger.View, ns, id string, since, until wire.Time) RunCount
 	}
 
 	oldest := oldestCountedDay(now)
-	if !hasDayFrom(max(oldest, history.Since/tables.DayMS), int64(since), int64(until), now) {
+	r := dayRange{since: int64(since), until: int64(until), countedSince: history.Since, now: now}
+	if !r.hasDayFrom(max(oldest, history.Since/tables.DayMS)) {
 		return RunCounts{} // "no run" would be wrong for a range of a few hours
 	}
 
 	counts := RunCounts{KnownSince: wire.Time(max(history.Since, oldest*tables.DayMS))}
 	for _, d := range history.Days {
-		if d.Day >= oldest && isDayIn(d.Day, int64(since), int64(until), now) {
+		if d.Day >= oldest && r.has(d.Day) {
 			counts.Good += d.Good
 			counts.Bad += d.Bad
 		}
@@ -136,22 +136,38 @@ func CountRuns(view ledger.View, ns, id string, since, until wire.Time) RunCount
 	return counts
 }
 
-// presentMS is how long before the present a range may end and still reach it. Its caller has read the clock earlier.
-const presentMS = 5000
+const (
+	// presentMS is how long before the present a range may end and still reach it. Its caller has read the clock earlier.
+	presentMS = 5000
 
-func isDayIn(day, since, until, now int64) bool {
-	start := day * tables.DayMS
-	middle := start + tables.DayMS/2
-	if now < middle {
-		return since <= now && until > max(start, now-presentMS)
-	}
-	return since <= middle && middle < until
+	// shortestDayMS is the length of the day on which daylight saving time begins.
+	shortestDayMS = 23 * 60 * 60_000
+)
+
+// dayRange chooses the days of a job's counts for a range.
+type dayRange struct {
+	since, until      int64
+	countedSince, now int64
 }
 
-// hasDayFrom reports whether any day from the first one up to today counts for a range.
-func hasDayFrom(first, since, until, now int64) bool {
-	for day := max(first, since/tables.DayMS); day <= now/tables.DayMS; day++ {
-		if isDayIn(day, since, until, now) {
+// has reports whether the range includes all counted time of a day. For a range of a day or more, the day's noon suffices.
+func (r dayRange) has(day int64) bool {
+	start := day * tables.DayMS
+	first := max(start, r.countedSince)
+	last := min(start+tables.DayMS, r.now-presentMS)
+	if r.since <= first && r.until > first && r.until >= last {
+		return true
+	}
+
+	noon := start + tables.DayMS/2
+	isLong := r.until-r.since >= shortestDayMS
+	return isLong && r.since <= noon && noon < r.until
+}
+
+// hasDayFrom reports whether any day from the first one up to today counts.
+func (r dayRange) hasDayFrom(first int64) bool {
+	for day := max(first, r.since/tables.DayMS); day <= r.now/tables.DayMS; day++ {
+		if r.has(day) {
 			return true
 		}
 	}

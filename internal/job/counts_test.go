@@ -196,6 +196,12 @@ func TestADayCountsIfItsMiddleIsInTheRange(t *testing.T) {
 			t.Errorf("hours %d to %d: got %s since %d, want %s since %d", c.sinceHour, c.untilHour, got, counts.KnownSince, c.want, first)
 		}
 	}
+
+	for name, since := range map[string]int64{"the last minute": r.Wall - 60_000, "an hour at noon": first + 11*hourMS + 1} {
+		if got := CountRuns(r.View, "a", "job", wire.Time(since), wire.Time(min(r.Wall, since+hourMS))); got != (RunCounts{}) {
+			t.Errorf("%s: got %+v, want unknown runs", name, got)
+		}
+	}
 }
 
 func TestCountsAreKeptFor90Days(t *testing.T) {

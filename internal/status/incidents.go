@@ -22,6 +22,7 @@ func (r *replay) followIncidents(next *ledger.Snapshot) {
 	r.incidents = next
 	r.markAll(r.awaiting)
 	r.followMinimums(last, next)
+	r.followRetirements(last, next)
 
 	goneOpen, newOpen := difference(last.Open, next.Open, incident.CompareGravity)
 	goneEnded, newEnded := difference(last.Ended, next.Ended, compareEnds)

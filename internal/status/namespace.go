@@ -31,7 +31,7 @@ func keyOf(kind, name string) key {
 func (c *contents) keyOfIncident(in *incident.Incident) key {
 	ref := in.Thing()
 	if in.Watched {
-		return key{thing.Service, c.nameOfWatched(ref.Name)}
+		return key{thing.Service, c.nameOfWatched(in.Subject.Name)}
 	}
 	return keyOf(ref.Kind, ref.Name)
 }

@@ -52,6 +52,21 @@ func (a *account) silencedIn(from, to int64) int64 { return spans.Length(a.silen
 // unplanned returns the outages without their silenced parts.
 func (a *account) unplanned() []spans.Span { return spans.Subtract(a.outages, a.silenced) }
 
+// lengthsIn returns how long each unplanned outage lasted within a period. One that unknown time interrupts counts once.
+func (a *account) lengthsIn(from, to int64) (lengths []int64) {
+	var last spans.Span
+	for _, o := range spans.Clip(a.unplanned(), from, to) {
+		resumes := o.ID != 0 && o.ID == last.ID && spans.Length(a.unknown, last.To, o.From) == o.From-last.To
+		if resumes {
+			lengths[len(lengths)-1] += o.To - o.From
+		} else {
+			lengths = append(lengths, o.To-o.From)
+		}
+		last = o
+	}
+	return lengths
+}
+
 // observedIn returns the part of such a period that counts, as available or not.
 func (a *account) observedIn(from, to int64) int64 {
 	uncounted := spans.Length(a.excused, from, to) + spans.Length(a.unknown, from, to) + a.silencedIn(from, to)

@@ -43,6 +43,8 @@ type replay struct {
 	minimums  map[core.Identity]minimum
 	shortages map[core.Identity]*incident.Incident
 
+	retiredWatched map[core.Identity]bool // by the service of their watchers
+
 	rosters map[string]*roster
 	changed []*roster          // those with unpublished changes
 	listed  listing[*contents] // as published

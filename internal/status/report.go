@@ -89,9 +89,9 @@ func (s *Snapshot) reportOn(c *candidate, since, until int64) (row wire.ThingAva
 	}
 	row.Percent = percentOf(row.DownMS, row.ObservedMS)
 
-	for _, o := range spans.Clip(a.unplanned(), from, until) {
+	for _, ms := range a.lengthsIn(from, until) {
 		row.Outages++
-		row.LongestMS = max(row.LongestMS, o.To-o.From)
+		row.LongestMS = max(row.LongestMS, ms)
 	}
 	return row, true
 }

@@ -28,6 +28,7 @@ type roster struct {
 
 	lone        wire.Counts // the instances without a service
 	hasMachines bool
+	hasWatchers bool
 	fullSince   wire.Time // 0 unless it has too many open incidents
 
 	leases int     // of all kinds

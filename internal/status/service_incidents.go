@@ -56,8 +56,7 @@ func (n *roster) readExit(s *service) {
 	n.replay.read(func(r *registry.Replica) { end, kept = r.History().EndRecordOf(s.lastEnded) })
 
 	if spec, _ := end.Spec(); kept && !end.Died() {
-		exit := catalog.Exit(spec.MetaValue(catalog.MetaExit))
-		s.finished = exit.IsSuccess() || exit == catalog.ExitRetired && isWatchers(s.name)
+		s.finished = catalog.Exit(spec.MetaValue(catalog.MetaExit)).IsSuccess()
 	}
 }
 

@@ -172,7 +172,9 @@ func TestSilencedTimeCountsNeitherWayInTheHealthOfAService(t *testing.T) {
 
 func TestOutageRightAfterItsSilenceIsPlanned(t *testing.T) {
 	w := newWorld(t)
-	w.play("serve a web; 1m; mute web 10; fail a")
+	w.play("serve a web; 1m")
+	w.apply(ledger.Silence(wire.Silence{NS: w.ns, Match: wire.MatchAny, Name: "web", Until: wire.Time(w.Wall + hour)}))
+	w.play("fail a")
 	w.Wall -= 5 // the two clocks never agree exactly
 	w.play("3m")
 

@@ -6,6 +6,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 	"github.com/rollcall/rollcall/registry/core"
@@ -38,11 +39,16 @@ func withoutWatchersTrouble(ch *history.Change) *history.Change {
 	return &calm
 }
 
-// forgetReplaced forgets a service whose last instance has become a watcher with the same id.
+// forgetReplaced forgets a service whose last instance has become a watcher with the same id, or the reverse.
 func (n *roster) forgetReplaced(ch *history.Change) {
 	name, isWatched := catalog.CutWatched(ch.After.Service)
-	if !isWatched {
+	if !isWatched && !n.hasWatchers {
 		return
+	}
+
+	n.hasWatchers = true
+	if !isWatched {
+		name = catalog.WatchersOf(name)
 	}
 
 	s := n.services[name]
@@ -51,6 +57,7 @@ func (n *roster) forgetReplaced(ch *history.Change) {
 	}
 	if s.lastDeath.id == ch.ID || slices.Contains(s.left, ch.ID) {
 		delete(n.services, name)
+		n.mark(key{thing.Service, name})
 	}
 }
 
@@ -112,7 +119,24 @@ func (n *roster) showWatched(name, watchers string, incidents []*incident.Incide
 	s.name = name
 	s.watched = true
 	s.nameable = true
+	s.finished = n.replay.retiredWatched[core.Identity{NS: n.name, ID: watchers}]
 	return s, true
+}
+
+// followRetirements marks the watched services that are retired in only one of two snapshots.
+func (r *replay) followRetirements(last, next *ledger.Snapshot) {
+	if isSameSlice(last.Phases, next.Phases) {
+		return
+	}
+
+	retired := map[core.Identity]bool{}
+	for _, log := range next.Phases {
+		if log.Source == incident.SourceWatched && log.Current().Kind == incident.PhaseRetired {
+			retired[core.Identity{NS: log.NS, ID: catalog.WatchersOf(log.Subject.Name)}] = true
+		}
+	}
+	markDifferent(r, r.retiredWatched, retired)
+	r.retiredWatched = retired
 }
 
 // leaseService returns the service that the leases of a shown service have.
@@ -132,7 +156,7 @@ func (s *service) describeWatched(t *wire.Thing) {
 	case reporting > 0:
 		t.Reason = "watched by " + words.Count(reporting, "agent")
 	case s.finished:
-		t.State, t.Reason = thing.Stopped, "it was removed from its agent's file"
+		t.State, t.Reason = thing.Stopped, "it was retired"
 	default:
 		t.State, t.Reason = thing.Unknown, incident.NoWatcher
 		t.Since = max(t.Since, wire.Time(s.now))

@@ -27,6 +27,7 @@ func TestStatesOfWatchedServices(t *testing.T) {
 		oneWatcher + "leave agent:w1; 1m":                            "service shop unknown!",
 		oneWatcher + "critical shop@w1; 1m; expire agent:w1":         "service shop unknown!",
 		oneWatcher + "expect service shop; expire agent:w1; 1m":      "service shop missing!",
+		oneWatcher + "expire agent:w1; 1m; dismiss; 1s":              "service shop stopped",
 		"expect service shop; " + oneWatcher + second + "1m":         "service shop up",
 		"boot w1; run shop w1; leave agent:w1; " + oneWatcher + "1s": "service shop up",
 
@@ -48,6 +49,28 @@ func TestStatesOfWatchedServices(t *testing.T) {
 		if !slices.ContainsFunc(services, func(t wire.Thing) bool { return t.Watched && t.ID == "shop:watched" }) {
 			t.Errorf("%s: got %+v, want a watched service", script, services)
 		}
+	}
+}
+
+func TestWatcherThatBecomesAnInstanceLeavesNoRow(t *testing.T) {
+	w := newWorld(t)
+	w.play(oneWatcher + "run shop w1; 1m")
+
+	if got, want := brief(w.list(Query{Kinds: []string{thing.Service}, Limit: 10})), "service shop up"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestOutageCountsOnceAcrossTheRestartOfItsWatcher(t *testing.T) {
+	w := newWorld(t)
+	w.play(oneWatcher + "critical shop@w1; 2m; leave shop@w1; 5m; doubt shop w1; 3m")
+
+	report, err := w.snapshot().Report(&ReportQuery{NS: w.ns, Names: []string{"shop"}, Since: dawn, Until: w.Wall})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := report.Things[0]; got.Outages != 1 || got.LongestMS != 5*minute || got.UnknownMS != 5*minute {
+		t.Errorf("got %+v, want one outage of 5 minutes, and 5 unknown ones", got)
 	}
 }
 

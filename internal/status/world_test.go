@@ -105,9 +105,11 @@ func (w *world) command(verb, id, service, other string) registry.Command {
 		if grant.Spec.Port = 80; other != "" {
 			grant.Spec.Parent = parent(catalog.MachineID(other))
 		}
-	case "watch", "run": // SERVICE MACHINE, as its agent's file has it
+	case "watch", "doubt", "run": // SERVICE MACHINE, as its agent's file has it; doubt is a watcher that is critical
 		grant.ID = id + "@" + service
-		grant.Spec = (&catalog.Service{Service: id, Watched: verb == "watch"}).LeaseSpec("10.0.0.5")
+		grant.Spec = (&catalog.Service{Service: id, Watched: verb != "run"}).LeaseSpec("10.0.0.5")
+		grant.Draining = verb == "doubt"
+		grant.Spec.Check.Critical = grant.Draining
 		grant.Spec.Parent = parent(catalog.MachineID(service))
 	case "work": // ID [SERVICE [HOST]]
 		if other != "" {

@@ -21,6 +21,9 @@ import (
 const (
 	repairEvery   = time.Second      // least time between two repairs
 	fullCopyEvery = 10 * time.Minute // in case a repair was missed
+
+	// awaitWatchersEvery replaces fullCopyEvery while the cluster is at a rules level without watched services.
+	awaitWatchersEvery = 10 * time.Second
 )
 
 var errNoLease = errors.New("the agent is not registered with the cluster")
@@ -107,6 +110,9 @@ func (c *copier) run(ctx context.Context, epoch uint64) error {
 			c.log.Info("the agent has copied its services to the cluster")
 		}
 		failures, warned = 0, false
+		if r.lacksWatchers && time.Until(fullCopy) > awaitWatchersEvery {
+			fullCopy = time.Now().Add(awaitWatchersEvery)
+		}
 		repair, next := c.wake, r.nextRetry(fullCopy)
 		if allowed := repaired.Add(repairEvery); time.Now().Before(allowed) {
 			repair, next = nil, slices.MinFunc([]time.Time{next, allowed}, time.Time.Compare)

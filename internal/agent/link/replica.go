@@ -44,6 +44,8 @@ type replica struct {
 	marked   map[string]*catalog.Service // the part of Snapshot.Retired that markRetired has sent
 	revision uint64                      // of the last response
 	failures uint64                      // requests that failed
+	// lacksWatchers says that the cluster has taken a watched service for an instance, since the last doubtAll.
+	lacksWatchers bool
 	// seq begins at the time of day, so that it is higher than that of an earlier process.
 	seq uint64
 }
@@ -88,6 +90,7 @@ func (r *replica) doubt(key string, changedAt uint64) bool {
 }
 
 func (r *replica) doubtAll() {
+	r.lacksWatchers = false
 	for key, s := range r.stored {
 		r.stored[key] = stored{critical: s.critical}
 	}
@@ -254,6 +257,9 @@ func (r *replica) put(ctx context.Context, batch []change, update wire.NodeUpdat
 		if ch.record != nil {
 			r.stored[ch.key] = stored{ch.record, state.Revision, ch.record.IsCritical()}
 			delete(r.refused, ch.key)
+		}
+		if ch.record.IsWatched() && !state.Watches {
+			r.lacksWatchers = true
 		}
 	}
 	return nil

@@ -65,13 +65,9 @@ func (s *Store) ForgetRetired(told map[string]*catalog.Service) {
 	})
 }
 
-// isSameInstance reports whether other, which may be nil, continues a service with its ID. A watcher continues an
-// instance, because the cluster passes the incident on. An instance does not continue a watcher.
+// isSameInstance reports whether two services with one ID have one lease. other may be nil.
 func isSameInstance(service, other *catalog.Service) bool {
-	if other == nil || service.Watched && !other.Watched {
-		return false
-	}
-	return service.Service == other.Service
+	return other != nil && service.Service == other.Service
 }
 
 // changeRoster lets change edit a copy of the roster while it holds s.mu. It keeps the result even if the disk fails.

@@ -41,6 +41,7 @@ func warnOfShortage(cmd *cobra.Command, r *command.Client, l *wire.Lease) {
 	drained := []wire.Lease{*l}
 	if l.Service == catalog.AgentService { // the machine itself stays healthy
 		drained, _ = listLeases(ctx, r, url.Values{"parent": {l.ID}})
+		drained = slices.DeleteFunc(drained, isWatcher) // these continue
 	}
 
 	for _, x := range expected.Expectations {
@@ -51,7 +52,11 @@ func warnOfShortage(cmd *cobra.Command, r *command.Client, l *wire.Lease) {
 
 		trouble, match := x.Subject.Name+" is expected", wire.MatchID
 		if x.Subject.Kind == wire.SubjectService {
-			alive, known := listLeases(ctx, r, url.Values{"service": {x.Subject.Name}, "state": {"alive"}})
+			if isWatcher(missing[0]) && isRunning(ctx, r, x.Subject.Name) { // the minimum is that of the instances
+				continue
+			}
+
+			alive, known := listLeases(ctx, r, url.Values{"service": {missing[0].Service}, "state": {"alive"}})
 			counts := minimumCounts(slices.Concat(alive, missing), expected.Expectations)
 			healthy := countHealthy(alive, drained, counts)
 			if !known || healthy >= x.Min || !slices.ContainsFunc(missing, counts) {
@@ -65,9 +70,19 @@ func warnOfShortage(cmd *cobra.Command, r *command.Client, l *wire.Lease) {
 	}
 }
 
+func isWatcher(l wire.Lease) bool {
+	_, isWatched := catalog.CutWatched(l.Service)
+	return isWatched
+}
+
 func isAbout(x *wire.Expectation, l *wire.Lease) bool {
 	return x.Subject == wire.Subject{Kind: wire.SubjectInstance, Name: l.ID} ||
-		x.Subject == wire.Subject{Kind: wire.SubjectService, Name: l.Service}
+		x.Subject == wire.Subject{Kind: wire.SubjectService, Name: catalog.ServiceName(l.Service)}
+}
+
+func isRunning(ctx context.Context, r *command.Client, service string) bool {
+	leases, _ := listLeases(ctx, r, url.Values{"service": {service}})
+	return len(leases) > 0
 }
 
 // minimumCounts returns the test for the leases that count towards the minimum of their service: its instances, or
@@ -98,7 +113,7 @@ func isSilenced(silences []wire.Silence, l *wire.Lease) bool {
 		}
 	}
 
-	in := &wire.Incident{NS: l.NS, Service: l.Service, Failures: []wire.Failure{f}}
+	in := &wire.Incident{NS: l.NS, Service: catalog.ServiceName(l.Service), Failures: []wire.Failure{f}}
 	return slices.ContainsFunc(silences, func(s wire.Silence) bool { return incident.Covers(s, in) })
 }
 

@@ -266,7 +266,7 @@ func (r *Receiver) attribute(items []*item, in *incident.Incident) {
 		about = wire.ThingRef{Name: theRest}
 	}
 	partial := r.Partial && !in.Declared
-	if about.Kind == thing.Service && in.Service != "" && in.Service != about.Name { // a watch gives each visitor a subject
+	if about.Kind == thing.Service && in.Service != "" && in.Service != in.Subject.Name { // a watch gives each visitor a subject
 		about.Name, partial = in.Service, true
 	}
 
