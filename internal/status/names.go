@@ -94,7 +94,8 @@ func (n *namespace) findPast(k key) (wire.Thing, bool) {
 // isAbout reports whether a thing is the subject of an incident.
 func (n *namespace) isAbout(in *incident.Incident, k key) bool {
 	hasOwnName := k.kind == thing.Client || k.kind == thing.Mail || in.Watched // it may differ from that of the subject
-	return in.NS == n.name && (in.Subject.Name == k.name || hasOwnName) && n.keyOfIncident(in) == k
+	mayMatch := in.Subject.Name == k.name || hasOwnName
+	return in.NS == n.name && mayMatch && n.keyOfIncident(in) == k
 }
 
 // findOrResting is find for a caller who names the kind. As in their own routes, any lock is free, any room is empty,
