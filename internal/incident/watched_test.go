@@ -113,6 +113,7 @@ func TestUpgradedAgentTurnsInstancesIntoWatchers(t *testing.T) {
 		"also without a restart":  `expect service shop min=1;` + before + `watches w1 shop; 1h; news:; open:`,
 		"a slow one is back":      before + `leave agent:w1; 5m; news: shop@w1 missing; agent w1; watches w1 shop; 2s; open:`,
 		"an open outage goes on":  before + `critical shop@w1; 1m; paged: service shop;` + restart + `doubts w1 shop; 5m; paged:; pass shop@w1; 1m; paged: service shop recovered`,
+		"also in place":           before + `critical shop@w1; 1m; paged: service shop; doubts w1 shop; 5m; paged:; pass shop@w1; 1m; paged: service shop recovered; open:`,
 		"a rollback is quiet too": oneWatcher + restart + `runs w1 shop; 1h; news:; open:`,
 		"and continues an outage": watchedDown + restart + `runs w1 shop; 1m; paged: service shop recovered; open:`,
 		"and back, without a gap": `expect service shop min=1;` + oneWatcher + `runs w1 shop; 1h; news:; open:`,
