@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
@@ -22,6 +23,8 @@ const (
 
 	maxShownCondition = 100 // bytes in an output
 	maxShownValue     = 64
+	maxShownURL       = 100
+	minShownFailure   = 40
 )
 
 // KeyError is a mistake in the value of a check's key.
@@ -34,7 +37,7 @@ type KeyError struct {
 func (e *KeyError) Error() string { return e.Key + ": " + e.Err.Error() }
 func (e *KeyError) Unwrap() error { return e.Err }
 
-// validateList checks the limits of a list, and each of its items. validate may be nil.
+// validateList checks the limits of a list, and each of its items.
 func validateList[T ~string](key string, items []T, validate func(T) error) error {
 	if len(items) > maxItems {
 		return &KeyError{Key: key, Err: fmt.Errorf("want at most %d items", maxItems)}
@@ -47,7 +50,7 @@ func validateList[T ~string](key string, items []T, validate func(T) error) erro
 			err = errors.New("an item is empty: give it a value, and quote a value that begins with ! or #")
 		case len(item) > maxItemBytes:
 			err = fmt.Errorf("want at most %d bytes in an item", maxItemBytes)
-		case validate != nil:
+		default:
 			err = validate(item)
 		}
 		if err != nil {
@@ -67,10 +70,18 @@ func validateConditions(p *catalog.Probe) error {
 
 	return cmp.Or(
 		validateStatusCodes(p),
-		validateList("body_contains", p.BodyContains, nil),
-		validateList("body_not_contains", p.BodyNotContains, nil),
+		validateList("body_contains", p.BodyContains, validateText),
+		validateList("body_not_contains", p.BodyNotContains, validateText),
 		validateList("body_json", p.BodyJSON, validateExpression),
 	)
+}
+
+// validateText refuses a pattern of Gatus, which no body would ever contain.
+func validateText(text string) error {
+	if strings.HasPrefix(text, "pat(") && strings.HasSuffix(text, ")") {
+		return errors.New("pat(…) is a pattern of Gatus, but this key takes plain text: for pat(*Welcome*), write Welcome")
+	}
+	return nil
 }
 
 func validateStatusCodes(p *catalog.Probe) error {
@@ -143,11 +154,29 @@ func failure(key, condition, reason string) string {
 }
 
 // withFailures makes a result critical if conditions have failed, and adds them to its output.
+// The output has only as many as fit into an alert, and counts the others. It cuts none but the first.
 func (r Result) withFailures(failures ...string) Result {
 	if len(failures) == 0 {
 		return r
 	}
-	return Result{catalog.Critical, r.Output + "; " + strings.Join(failures, "; ")}
+
+	head := r.Output + "; "
+	room := wire.MaxReason - len(head)
+	for shown := len(failures); shown > 0; shown-- {
+		if text := strings.Join(failures[:shown], "; ") + andMore(len(failures)-shown); len(text) <= room {
+			return Result{catalog.Critical, head + text}
+		}
+	}
+
+	more := andMore(len(failures) - 1)
+	return Result{catalog.Critical, head + words.Line(failures[0], max(room-len(more), minShownFailure)) + more}
+}
+
+func andMore(count int) string {
+	if count == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; and %d more", count)
 }
 
 // withResponseTime applies the condition on the response time. The output of a passing check does not

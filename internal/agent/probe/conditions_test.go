@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 )
 
@@ -112,6 +113,33 @@ func TestConditionsOfAnHTTPCheck(t *testing.T) {
 			want := Result{c.status, "HTTP GET " + c.probe.HTTP + ": " + c.output}
 			if got := f.run(c.probe, 0); got != want {
 				t.Errorf("%+v:\ngot  %q\nwant %q", c.probe, got, want)
+			}
+		})
+	}
+}
+
+func TestFailedConditionsFitAnAlert(t *testing.T) {
+	f := &fakeNet{names: map[string]string{"web": "192.0.2.1"}, respond: func(w io.Writer, _ *http.Request) {
+		reply(w, "200 OK", "", healthJSON)
+	}}
+	expressions := list("$.status == 'DOWN'", "length($.data) > 2", "!$.token", "$.count == 3", "$.load < 0.5", "$.ready == true")
+	longName := "$." + strings.Repeat("é", 200)
+
+	for _, c := range []struct {
+		path        string
+		expressions []string
+		wantEnd     string
+	}{
+		{"", expressions[:4], "; body_json $.count == 3 failed: $.count is 2"},
+		{"", expressions, "; body_json $.count == 3 failed: $.count is 2; and 2 more"},
+		{"api/v1/health", expressions, "; body_json !$.token failed: $.token exists; and 3 more"},
+		{strings.Repeat("q", 300), expressions, "; body_json length($.data) > 2 failed: $.data is a list of 2 items; and 4 more"},
+		{"", list(longName, "!$.token"), "é…; and 1 more"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			got := f.run(catalog.Probe{HTTP: "http://web/" + c.path, BodyJSON: c.expressions}, 0).Output
+			if !strings.HasSuffix(got, c.wantEnd) || got != wire.FitReason(got) {
+				t.Errorf("got %q (%d bytes), want at most %d bytes that end in %q", got, len(got), wire.MaxReason, c.wantEnd)
 			}
 		})
 	}
@@ -222,6 +250,8 @@ func TestWrongKeysAreRefused(t *testing.T) {
 		{probe{BodyContains: list("")}, "body_contains: an item is empty"},
 		{probe{BodyContains: list(strings.Repeat("x", maxItemBytes+1))}, "at most 1024 bytes"},
 		{probe{BodyNotContains: make([]string, maxItems+1)}, "at most 32 items"},
+		{probe{BodyContains: list("pat(*Welcome*)")}, "body_contains: pat(…) is a pattern of Gatus"},
+		{probe{BodyNotContains: list("a", "pat(*Error*)")}, "body_not_contains: pat(…) is a pattern of Gatus"},
 		{probe{BodyContains: list("a"), Method: "HEAD"}, "method: the response to HEAD has no body"},
 		{probe{BodyJSON: list("$.status == UP")}, "with texts in quotes"},
 		{probe{BodyJSON: list("[BODY].status == 'UP'")}, "want a filter expression"},

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/internal/sdk/probing"
 )
 
@@ -84,18 +85,27 @@ func (n Network) runWithConditions(ctx context.Context, p *catalog.Probe, reques
 
 	status := strings.TrimSpace(fmt.Sprint(res.StatusCode, " ", http.StatusText(res.StatusCode)))
 	r := Result{judgeStatus(res.StatusCode, p.StatusCodes), describeRequest(p) + status}
+
+	var failures []string
 	switch {
 	case r.Status == catalog.Passing:
-		r = r.withFailures(newResponseBody(res, err, hide).failures(p)...)
+		failures = newResponseBody(res, err, hide).failures(p)
 	case len(p.StatusCodes) > 0:
-		r = r.withFailures(failure("status_codes", fmt.Sprint(p.StatusCodes), fmt.Sprint("the status is ", res.StatusCode)))
+		failures = []string{failure("status_codes", fmt.Sprint(p.StatusCodes), fmt.Sprint("the status is ", res.StatusCode))}
 	}
-	return r.withRedirectHint(request, res).withResponseTime(p, took)
+	if len(failures) > 0 {
+		r.Status = catalog.Critical
+	}
+	return r.withRedirectHint(request, res).withFailures(failures...).withResponseTime(p, took)
 }
 
-// describeRequest returns the beginning of an output.
+// describeRequest returns the beginning of an output. It shortens a URL that would leave no room for failed conditions.
 func describeRequest(p *catalog.Probe) string {
-	return "HTTP " + cmp.Or(p.Method, http.MethodGet) + " " + hideCredentials(p.HTTP) + ": "
+	target := hideCredentials(p.HTTP)
+	if p.HasConditions() {
+		target = words.Line(target, maxShownURL)
+	}
+	return "HTTP " + cmp.Or(p.Method, http.MethodGet) + " " + target + ": "
 }
 
 func (r Result) withRedirectHint(request probing.HTTP, res probing.Response) Result {

@@ -3,6 +3,7 @@ package servicefile
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -43,6 +44,17 @@ func indexOf(block *yaml.Node, key string) int {
 		}
 	}
 	return -1
+}
+
+// entriesOf yields the keys and values of a block, and nothing for anything else.
+func entriesOf(block *yaml.Node) iter.Seq2[*yaml.Node, *yaml.Node] {
+	return func(yield func(key, value *yaml.Node) bool) {
+		for i := 0; block.Kind == yaml.MappingNode && i < len(block.Content); i += 2 {
+			if !yield(block.Content[i], block.Content[i+1]) {
+				return
+			}
+		}
+	}
 }
 
 // checkSize returns an error, which begins with a line number, if a tree is too deep or too wide.

@@ -3,6 +3,7 @@ package servicefile
 import (
 	"flag"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -54,6 +55,32 @@ func TestJSONThatIsNotUTF8GetsAWarning(t *testing.T) {
 		if got := strings.Join(c.Warnings, "\n"); got != want {
 			t.Errorf("%q: got the warnings %q, want %q", city, got, want)
 		}
+	}
+}
+
+func TestAVariableInAHeaderGetsAWarning(t *testing.T) {
+	const file = `
+services:
+  - name: web
+    meta: {header: "${NOT_A_HEADER}"}
+    check: {header: {Authorization: ["Bearer ${PRIVATE}"], X-Price: ["$5"]}}
+    checks:
+      - Header: {X-Key: "${PRIVATE}"}
+checks:
+  - header: {X-Node: [a, "${PRIVATE}"]}
+`
+	var c Contents
+	if err := c.addFile("f.yaml", []byte(file)); err != nil {
+		t.Fatal(err)
+	}
+
+	const advice = " has ${…}, which is sent as it is written: for a secret, use bearer_token_file or header_files"
+	want := []string{`f.yaml:5: the header "Authorization"` + advice, `f.yaml:7: the header "X-Key"` + advice, `f.yaml:9: the header "X-Node"` + advice}
+	if !slices.Equal(c.Warnings, want) {
+		t.Errorf("got the warnings %q, want %q", c.Warnings, want)
+	}
+	if got := string(c.Services[0].Body); !strings.Contains(got, "Bearer ${PRIVATE}") {
+		t.Errorf("got %s, want the header as it is written", got)
 	}
 }
 

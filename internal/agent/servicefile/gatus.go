@@ -3,6 +3,7 @@ package servicefile
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -40,4 +41,28 @@ func findConditions(n *yaml.Node) *yaml.Node {
 		}
 	}
 	return nil
+}
+
+// warnOfVariables adds a warning for each header of a service or a check that has ${NAME}, which Gatus would replace.
+func (c *Contents) warnOfVariables(file string, block *yaml.Node) {
+	const format = "%s:%d: the header %.64q has ${…}, which is sent as it is written: for a secret, use bearer_token_file or header_files"
+
+	for key, value := range entriesOf(block) {
+		switch foldKey(key.Value) {
+		case "check", "checks":
+			for _, check := range asList(value).Content {
+				c.warnOfVariables(file, check)
+			}
+		case "header":
+			for name, values := range entriesOf(value) {
+				if hasVariable(values) {
+					c.Warnings = append(c.Warnings, fmt.Sprintf(format, file, name.Line, name.Value))
+				}
+			}
+		}
+	}
+}
+
+func hasVariable(n *yaml.Node) bool {
+	return strings.Contains(n.Value, "${") || slices.ContainsFunc(n.Content, hasVariable)
 }

@@ -54,7 +54,7 @@ func (s Service) PlaceOf(path []string) string {
 type Contents struct {
 	Services []Service
 	Empty    []string // files without any text
-	Warnings []string // about what was skipped; they never include values
+	Warnings []string // about what has no effect; they never include values
 }
 
 // Read reads a file, or the YAML, JSON and HCL files in a directory.
@@ -173,6 +173,8 @@ func (c *Contents) addFile(file string, content []byte) error {
 			if i := indexOf(s.node, "connect"); i >= 0 && len(s.node.Content[i+1].Content) > 0 {
 				c.warn(file, "rollcall has no service mesh", s.node.Content[i])
 			}
+			c.warnOfVariables(file, s.node)
+
 			s.file = file
 			s.Place = s.PlaceOf(nil)
 			if s.Body, err = encodeService(s); err != nil {
