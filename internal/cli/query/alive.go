@@ -104,7 +104,7 @@ func (c *aliveCommand) listAlive(cmd *cobra.Command, r *command.Client, args []s
 		case len(all.Alive) > 0 && !c.WantsWide():
 			return hintAtChecks(all.Alive)
 		case len(all.Alive) == 0 && cmp.Or(args...) != "":
-			return hintAtName(ctx, r, args[0])
+			return append(hintAtName(ctx, r, args[0]), hintAtWatchers(ctx, r, args[0])...)
 		}
 		return nil
 	})

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/protocol/thing"
@@ -44,6 +45,18 @@ func hintAtName(ctx context.Context, r *command.Client, name string) (hints []st
 		hints = append(hints, fmt.Sprintf("%s is not a service, but %s: see %s", name, inState(things[i].ThingRef), command.StatusCommand(&things[i])))
 	}
 	return hints
+}
+
+// hintAtWatchers names the service that has the watchers of a watched service, if there are any.
+func hintAtWatchers(ctx context.Context, r *command.Client, name string) []string {
+	watchers := catalog.WatchersOf(name)
+	query := url.Values{"service": {watchers}, "limit": {"1"}}
+	list, _, err := command.RequestJSON[wire.AlivePage](ctx, r, command.Request{Path: wire.PathAlive, Query: query})
+	if err != nil || len(list.Alive) == 0 {
+		return nil
+	}
+
+	return []string{fmt.Sprintf("agents watch %s: for its watchers, see rollcall alive %s%s", name, command.ShellWord(watchers), command.NSFlag(list.Alive[0].NS))}
 }
 
 func areAllPinged(leases []wire.Lease) bool {

@@ -1,6 +1,9 @@
 package query
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -19,6 +22,27 @@ func TestAliveTellsAFailingCheckFromPlannedWork(t *testing.T) {
 	out, _ := rollcall.Run(t, exit.Done, "alive", "-o", "wide")
 	if rows := strings.Split(out, "\n"); !strings.HasSuffix(rows[1], "unhealthy") || !strings.Contains(rows[1], "draining") || strings.Contains(rows[2], "unhealthy") {
 		t.Errorf("the table is\n%s", out)
+	}
+}
+
+func TestAlivePointsToTheWatchersOfAService(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Get("service") == "shop:watched" {
+			fmt.Fprint(w, `{"alive":[{"ns":"default","id":"shop@east"}]}`)
+		} else {
+			fmt.Fprint(w, `{}`)
+		}
+	}))
+	defer node.Close()
+	t.Setenv("ROLLCALL_ADDR", node.URL)
+
+	for name, want := range map[string]string{
+		"shop": "rollcall: agents watch shop: for its watchers, see rollcall alive shop:watched\nrollcall: nobody is alive in shop\n",
+		"web":  "rollcall: nobody is alive in web\n",
+	} {
+		if _, got := rollcall.RunOnTerminal(t, exit.NotAlive, "alive", name); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
 	}
 }
 

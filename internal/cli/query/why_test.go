@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/clitest"
+	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
 
@@ -41,6 +43,22 @@ func TestARenewalByTheClusterIsNoPing(t *testing.T) {
 	} {
 		if got := lastPing(&wire.Lease{RenewedAt: renewed}, &c.job); got != c.want {
 			t.Errorf("%s: the last ping was at %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestWhyNamesEachOpenIncidentOfAThingOnce(t *testing.T) {
+	const mail = `{"id":3,"source":"mail","summary":"mail for shop is failing"}`
+	clitest.StartFake(t, map[string]string{
+		"GET /v1/things":    `{"things":[{"ns":"default","kind":"service","name":"shop","state":"down","incident":1}]}`,
+		"GET /v1/incidents": `{"incidents":[` + mail + `]}`,
+		"GET /v1/describe":  `{"incidents":[{"id":1,"summary":"service shop is down"},{"id":2,"summary":"its certificate expires"},` + mail + `]}`,
+	})
+
+	out, _ := rollcall.Run(t, exit.NotAlive, "why", "shop")
+	for _, want := range []string{"Incident 1 is open", "Incident 2 is open: its certificate expires.", "Incident 3 is open"} {
+		if got := strings.Count(out, want); got != 1 {
+			t.Errorf("got %q %d times, want it once in:\n%s", want, got, out)
 		}
 	}
 }

@@ -24,7 +24,7 @@ import (
 	"github.com/rollcall/rollcall/internal/protocol/thing"
 )
 
-// maxWhyParts is how many parts of a thing are explained with it.
+// maxWhyParts is how many parts of a thing, and how many of its incidents, are explained with it.
 const maxWhyParts = 10
 
 // thingTimeout is how long the explanation of a lease waits for the state of its thing.
@@ -64,8 +64,31 @@ func explainMail(ctx context.Context, r *command.Client, id string) (lines []str
 
 	for _, in := range list.Incidents {
 		if in.Source == wire.SourceMail {
-			lines = append(lines, fmt.Sprintf("Incident %d is open: %s.", in.ID, in.Summary))
+			lines = append(lines, explainIncident(&in))
 		}
+	}
+	return lines
+}
+
+func explainIncident(in *wire.Incident) string {
+	state := "open"
+	if in.Silenced {
+		state = "open, and silenced"
+	}
+	return fmt.Sprintf("Incident %d is %s: %s.", in.ID, state, strings.TrimSuffix(in.Summary, "."))
+}
+
+// explainOtherIncidents names the open incidents of a description, except the thing's own and those in the lines about mail.
+func explainOtherIncidents(t *wire.Thing, incidents []wire.Incident, mail []string) (lines []string) {
+	for i := range incidents {
+		line := explainIncident(&incidents[i])
+		if incidents[i].ID != t.Incident && !slices.Contains(mail, line) {
+			lines = append(lines, line)
+		}
+	}
+
+	if more := len(lines) - maxWhyParts; more > 0 {
+		lines = append(lines[:maxWhyParts], "It has "+words.Count(more, "more open incident")+".")
 	}
 	return lines
 }
@@ -96,7 +119,8 @@ func (c *whyCommand) explainThings(cmd *cobra.Command, r *command.Client, name s
 			t := &list.Things[i]
 			d := fetchDescription(ctx, r, t.Kind, t.Name, query)
 			more := []string{"For more, see " + command.StatusCommand(t) + "."}
-			printLines(w, slices.Concat(explainThing(t), explainParts(d.Parts), explainUncounted(d.History), more))
+			incidents := explainOtherIncidents(t, d.Incidents, mail)
+			printLines(w, slices.Concat(explainThing(t), incidents, explainParts(d.Parts), explainUncounted(d.History), more))
 		}
 		if len(mail) > 0 {
 			printLines(w, mail)
