@@ -41,10 +41,11 @@ export function historySection({ thing, availability }, route) {
 
   const { health, window, outages } = availability;
   const unknown = unknownSince();
+  const unwatched = thing.watched ? [...(thing.history?.unknown ?? []), ...(thing.history?.excused ?? [])] : undefined;
   const figure = health.observed_ms ? `Available ${formatAvailability(health.observed_ms, health.down_ms)} of the ${formatDuration(health.observed_ms)} observed` : 'Not observed';
   return html`<section class="availability" aria-label="Availability">
     <header class="section-bar"><h2>${figure} ${spanWords(route)}</h2>${picker}</header>
-    ${serviceStrip(health, window, contentWidth(), outages ?? [])}${stripAxis(window, contentWidth())}
+    ${serviceStrip(health, window, contentWidth(), outages ?? [], unwatched)}${stripAxis(window, contentWidth())}
     ${unknown === null ? nothing : html`<p class="note">The time since ${formatMoment(unknown, now())} is not known, so this may be too high.</p>`}
     ${window.kept_since ? html`<p class="note">Events before ${formatMoment(window.kept_since, now())} are no longer kept, so the numbers of instances before then are not known.</p>` : nothing}
     ${health.excused_ms ? html`<p class="note">For ${formatDuration(health.excused_ms)} it was retired or had a minimum of 0. That time does not count.</p>` : nothing}

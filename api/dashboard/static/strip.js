@@ -8,7 +8,10 @@ import { html, nothing, svg } from './ui.js';
 
 /** @import { Outage, Window } from './browse.js' */
 /** @typedef {Pick<import('./health.js').ServiceHealth, 'status' | 'counts' | 'deaths' | 'series'>} Health */
-/** @typedef {{from: number, to: number, alive: number, lost: number}} Piece from and to count intervals of the series */
+/** @import { OutageSpan } from './thing.js' */
+/** @typedef {{from: number, to: number}} Span from and to count intervals of the series */
+/** @typedef {{alive: number, lost: number}} Level */
+/** @typedef {Span & Level} Piece */
 
 const THICKNESS = 6;
 /** A loss is drawn thicker than the line, so that one of sixty intervals catches the eye. */
@@ -29,8 +32,9 @@ export const stripAxis = (window, width) => html`<div aria-hidden="true">${axisL
  * @param {Window} window
  * @param {number} width including the ring
  * @param {Outage[]} outages the newest first. They place a loss more exactly than the series can.
+ * @param {OutageSpan[]} [unwatched] only for a watched service: the times in which nobody watched it
  */
-export function serviceStrip(health, window, width, outages = []) {
+export function serviceStrip(health, window, width, outages = [], unwatched = undefined) {
   const { end, x, ticks, knownFrom: keptFrom, unknownFrom } = windowScale(window, width);
   const since = Date.parse(window.since);
   const length = Date.parse(window.until) - since;
@@ -41,9 +45,15 @@ export function serviceStrip(health, window, width, outages = []) {
   const startOf = (index) => Math.min(knownTo, x(since + (index * length) / series.length));
   /** @param {string | undefined} time */
   const indexOf = (time) => (time ? ((Date.parse(time) - since) * series.length) / length : Infinity);
-  const spans = outages.map(({ from, to }) => ({ from: indexOf(from), to: indexOf(to) })).reverse();
+  /** @param {OutageSpan[]} times */
+  const spansOf = (times) => times.map(({ from, to }) => ({ from: indexOf(from), to: indexOf(to) })).sort((a, b) => a.from - b.from);
+  const spans = spansOf(outages);
+  const gaps = unwatched && spansOf(unwatched);
   const wanted = expected(series, health);
-  const pieces = series.flatMap((alive, index) => cut({ from: index, to: index + 1, alive, lost: alive < 0 ? 0 : wanted[index] - alive }, spans));
+  const pieces = series.flatMap((alive, index) => {
+    const interval = { from: index, to: index + 1, alive, lost: alive < 0 ? 0 : wanted[index] - alive };
+    return gaps && alive === 0 ? cutWatched(interval, spans, gaps) : cut(interval, spans);
+  });
   // Losses are drawn last, because a short one is widened over its neighbour.
   const shapes = runs(pieces).filter(({ from, alive }) => from || alive >= 0).sort((a, b) => Math.sign(a.lost) - Math.sign(b.lost)).map(({ from, to, alive, lost }) => {
     const [x1, x2] = [alive < 0 ? Math.max(keptFrom, startOf(from)) : startOf(from), startOf(to)];
@@ -79,16 +89,49 @@ function expected(series, { status, counts, deaths }) {
 /**
  * Narrows the loss of an interval to the outages in it. An interval has only its lowest count, however briefly that lasted.
  * @param {Piece} interval
- * @param {{from: number, to: number}[]} outages the oldest first
+ * @param {Span[]} outages the oldest first
  * @returns {Piece[]}
  */
 function cut(interval, outages) {
-  const { from, to, alive, lost } = interval;
-  const inside = outages.filter((outage) => outage.from < to && outage.to > from);
-  if (!lost || !inside.length) return [interval];
-  const edges = [from, ...inside.flatMap((outage) => [Math.max(from, outage.from), Math.min(to, outage.to)]), to];
+  const { alive, lost } = interval;
+  if (!overlapping(interval, outages).length || (alive && !lost)) return [interval];
+
+  // An outage is a loss even if no instance was alive before it.
+  return split(interval, outages, { alive, lost: Math.max(1, lost) }, { alive: alive + lost, lost: 0 });
+}
+
+/**
+ * Divides an interval in which, at some time, no watcher saw a service pass. It was down, unwatched, or else available.
+ * @param {Piece} interval
+ * @param {Span[]} outages the oldest first
+ * @param {Span[]} gaps likewise
+ * @returns {Piece[]}
+ */
+function cutWatched(interval, outages, gaps) {
+  if (interval.lost && !overlapping(interval, [...outages, ...gaps]).length) return [interval]; // a failure within its grace period
+
+  const watchers = Math.max(1, interval.lost);
+  const available = { alive: watchers, lost: 0 };
+  return split(interval, outages, { alive: 0, lost: watchers }, available)
+    .flatMap((piece) => (piece.lost ? [piece] : split(piece, gaps, { alive: 0, lost: 0 }, available)));
+}
+
+/** @type {(whole: Span, spans: Span[]) => Span[]} */
+const overlapping = (whole, spans) => spans.filter(({ from, to }) => from < whole.to && to > whole.from);
+
+/**
+ * Splits a span at the edges of others.
+ * @param {Span} whole
+ * @param {Span[]} spans the oldest first
+ * @param {Level} inside of the pieces in those spans
+ * @param {Level} outside of the other pieces
+ * @returns {Piece[]}
+ */
+function split(whole, spans, inside, outside) {
+  const { from, to } = whole;
+  const edges = [from, ...overlapping(whole, spans).flatMap((span) => [Math.max(from, span.from), Math.min(to, span.to)]), to];
   return edges.slice(1)
-    .map((edge, index) => ({ from: edges[index], to: edge, ...(index % 2 ? { alive, lost } : { alive: alive + lost, lost: 0 }) }))
+    .map((edge, index) => ({ from: edges[index], to: edge, ...(index % 2 ? inside : outside) }))
     .filter((piece) => piece.lost || piece.to > piece.from);
 }
 
