@@ -130,6 +130,8 @@ type Failure struct {
 	WithMachine bool `json:"with_machine,omitempty"`
 	// BackAt is since when this id itself is healthy again.
 	BackAt Time `json:"back_at,omitempty"`
+	// PassesAgain says that its failed check passes now, but has not for long enough to set BackAt.
+	PassesAgain bool `json:"passes_again,omitempty"`
 	// Result is set if the latest failure is a recorded Run of a job, and Output has that run's last lines.
 	Result string `json:"result,omitempty"`
 	Output string `json:"output,omitempty"`

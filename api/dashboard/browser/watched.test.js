@@ -105,3 +105,54 @@ test('a watched service and one that runs keep their pages apart under one name'
   await tab.visit('#/service/shop', /^shop is up$/);
   await tab.expectText('[aria-label=Instances] .row-id', /^shop-1$/);
 });
+
+test('a check that passes again reads as a past failure while its incident is open', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  const { broken } = await watchShop(t, node, ['east', 'west']);
+  await tab.visit('#/', /./);
+  await tab.expectText('[data-service=shop] header p', /^watched by 2 agents$/);
+
+  broken.add('/east').add('/west');
+  await tab.expectText('.failures', /^(shop@\w+ has been unhealthy since .*){2}$/);
+
+  broken.delete('/east');
+  await tab.expectText('.failures', /^shop@west has been unhealthy since .* shop@east was unhealthy from .* Its check passes again\.$/);
+});
+
+test('the line of a watched service is red in its listed outages, and dotted while nobody watched', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  const { page } = tab;
+  await watchShop(t, node, ['east']);
+  await tab.visit('#/', /./);
+  await tab.expectText('[data-service=shop] header p', /^watched by 1 agent$/);
+
+  // An hour that begins with an outage. Each interval of the series is a minute.
+  const since = Date.now() - 60 * 60_000;
+  /** @param {number} minute */
+  const at = (minute) => new Date(since + minute * 60_000).toISOString();
+  const series = Array.from({ length: 60 }, (_, minute) => (minute < 10 ? -1 : Number(minute > 14 && (minute < 30 || minute > 40))));
+  const outages = [[30.5, 35], [10.5, 14.5]].map(([from, to]) => ({ from: at(from), to: at(to), down_ms: (to - from) * 60_000 }));
+  await page.route('**/v1/availability?*', async (route) => {
+    const { health } = await (await route.fetch()).json();
+    const window = { since: at(0), until: at(60) };
+    await route.fulfill({ json: { window, outages, outage_count: 2, health: { ...health, status: 'recovered', series } } });
+  });
+  await page.route('**/v1/overview/describe?*', async (route) => {
+    const thing = await (await route.fetch()).json();
+    thing.history.unknown = [{ from: at(35), to: at(40.5) }];
+    await route.fulfill({ json: thing });
+  });
+  await tab.visit('#/service/shop?span=1h', /^shop is up$/);
+
+  /** @param {string} selector */
+  const minutesOf = (selector) => page.locator(`.strip ${selector}`).evaluateAll((shapes) => shapes.map((shape) => {
+    const { x, width } = /** @type {SVGGraphicsElement} */ (shape).getBBox();
+    const lineWidth = Number(shape.closest('.strip')?.getAttribute('width')) - 16; // without the ring
+    return [x, x + width].map((edge) => Math.round((120 * edge) / lineWidth) / 2);
+  }));
+  assert.deepEqual(await minutesOf('.strip-loss'), [[10.5, 14.5], [30.5, 35]]);
+  assert.deepEqual(await minutesOf('.bar-absent'), [[35, 40.5]]);
+  await page.unrouteAll({ behavior: 'ignoreErrors' });
+});

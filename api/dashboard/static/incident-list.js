@@ -2,7 +2,7 @@
 
 import { now } from './api.js';
 import { incidentActions } from './incident-actions.js';
-import { failureWords, foldIncidents, isGrave, isHealthyAgain, shortName, shortSentence, statement } from './incident-words.js';
+import { failureWords, foldIncidents, isGrave, isHealthyAgain, isOver, shortName, shortSentence, statement } from './incident-words.js';
 import { checkOutput } from './lease-facts.js';
 import { shortenNames } from './names.js';
 import { href } from './router.js';
@@ -94,7 +94,7 @@ export const dismissalReason = ({ dismissal }) => (dismissal?.reason ? html`<p c
  */
 export function failureList({ id, thing, failures = [], unlisted = 0 }, limit = Infinity) {
   if (!failures.length) return nothing;
-  const shown = [...failures].sort((a, b) => Number(Boolean(a.back_at)) - Number(Boolean(b.back_at)) || Date.parse(b.at) - Date.parse(a.at)).slice(0, limit);
+  const shown = [...failures].sort((a, b) => Number(isOver(a)) - Number(isOver(b)) || Date.parse(b.at) - Date.parse(a.at)).slice(0, limit);
   const labels = shortenNames(failures.map((failure) => failure.id), limit === Infinity ? Infinity : MAX_ID_LENGTH);
   const rest = failures.length - shown.length + unlisted;
   /** @param {Failure} failure */
@@ -104,6 +104,7 @@ export function failureList({ id, thing, failures = [], unlisted = 0 }, limit = 
     return html`<li><a href=${isThing ? thingHref(thing) : href('lease', failure.id)} title=${failure.id}>${labels.get(who) ?? capitalize(who)}</a>${words}.
       ${failure.count > 1 ? `It has failed ${formatNumber(failure.count)} times.` : nothing}
       ${failure.back_at ? html`<b>Back at ${formatMoment(failure.back_at)}.</b>` : nothing}
+      ${failure.passes_again ? html`<b>Its check passes again.</b>` : nothing}
       ${limit === Infinity ? checkOutput(failure) : nothing}</li>`;
   };
   const others = limit === Infinity

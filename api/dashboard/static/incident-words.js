@@ -56,6 +56,9 @@ export function shortSentence(incident) {
   return capitalize(`${title} ${predicate}`.trim());
 }
 
+/** @param {Failure} failure */
+export const isOver = (failure) => Boolean(failure.back_at || failure.passes_again);
+
 /** The second form is in the records of older nodes. */
 const UNHEALTHY = / is unhealthy| has a critical check/;
 
@@ -65,7 +68,9 @@ const UNHEALTHY = / is unhealthy| has a critical check/;
  * @param {Failure} failure
  * @param {ThingRef} thing of its incident
  */
-export function failureWords({ id, service, text, at, result, back_at: back }, thing) {
+export function failureWords(failure, thing) {
+  const { id, service, text, at, result } = failure;
+  const back = isOver(failure);
   const who = text.startsWith(`${id} `) ? id : /^\S+( on)? \S+/.exec(text)?.[0] ?? ''; // such as "machine db1" or "contender on web-1"
   const rest = text.slice(who.length).replace(` (lock ${thing.name})`, '');
   const [words, ...quoted] = rest.split(/(?<!keeps restarting|is late): /);

@@ -20,6 +20,7 @@ export interface Failure {
   tags?: string[];
   with_machine?: boolean;
   back_at?: string;
+  passes_again?: boolean;
   result?: string;
   output?: string;
 }

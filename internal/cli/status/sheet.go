@@ -238,6 +238,8 @@ func (s *sheet) addIncidents() {
 			}
 			if f.BackAt != 0 {
 				text += "; back for " + age(f.BackAt)
+			} else if f.PassesAgain {
+				text += "; its check passes again"
 			}
 			failures = append(failures, []string{age(f.At) + " ago", text})
 		}
@@ -350,10 +352,7 @@ func (s *sheet) addOutages() {
 	lines = s.first(lines, maxDetails)
 
 	title := fmt.Sprintf("Outages in the last %s: %s", words.Count(int(h.Until.Time().Sub(h.Since.Time())/day), "day"), total)
-	title += uncountedTime(h)
-	if n := len(h.Unknown); n > 0 {
-		title += "; records are complete only since " + render.Minute(cmp.Or(h.Unknown[n-1].To, h.Until))
-	}
+	title += uncountedTime(h) + unknownTime(h)
 	s.sections = append(append(s.sections, "", title), indent(lines)...)
 }
 
@@ -364,6 +363,24 @@ func uncountedTime(h *wire.Outages) (text string) {
 	}
 	if h.ExcusedMS > 0 {
 		text += "; " + span(h.ExcusedMS) + " excused"
+	}
+	return text
+}
+
+// unknownTime returns the clauses about the beginning of the records, and about the gaps in them.
+func unknownTime(h *wire.Outages) (text string) {
+	gaps := h.Unknown
+	if len(gaps) > 0 && gaps[0].From <= h.Since && gaps[0].To != 0 {
+		text = "; records begin at " + render.Minute(gaps[0].To)
+		gaps = gaps[1:]
+	}
+
+	var total int64
+	for _, gap := range gaps {
+		total += int64(cmp.Or(gap.To, h.Until) - gap.From)
+	}
+	if total > 0 {
+		text += "; " + span(total) + " unknown"
 	}
 	return text
 }

@@ -342,13 +342,17 @@ func TestDescriptionSaysSinceWhenOutagesAreKnown(t *testing.T) {
 	history := &wire.Outages{
 		Since: since, Until: until, Count: 2, TotalMS: 15 * minute,
 		Outages: []wire.OutageSpan{{From: until - 60*minute, To: until - 50*minute, Incident: 3}, {From: until - 5*minute, Incident: 4}},
-		Unknown: []wire.OutageSpan{{From: since, To: until - 120*minute}},
+		Unknown: []wire.OutageSpan{{From: since, To: until - 120*minute}, {From: until - 30*minute, To: until - 28*minute}, {From: until - 9*minute, To: until - 8*minute}},
 	}
 	(&fakeNode{things: []wire.Thing{web}, others: map[string]any{wire.PathDescribe: wire.Description{Thing: web, History: history}}}).start(t)
 
 	out, _ := rollcall.Run(t, exit.Failed, "status", "web")
-	wantAll(t, out, "Outages in the last 90 days: 2, 15m in total; records are complete only since 2027-01-15 06:00 UTC\n"+
+	wantAll(t, out, "Outages in the last 90 days: 2, 15m in total; records begin at 2027-01-15 06:00 UTC; 3m unknown\n"+
 		"  2027-01-15 07:55 UTC  5m so far, incident 4\n  2027-01-15 07:00 UTC  10m, incident 3\n")
+
+	history.Unknown = []wire.OutageSpan{{From: until - 2*minute}}
+	out, _ = rollcall.Run(t, exit.Failed, "status", "web")
+	wantAll(t, out, "Outages in the last 90 days: 2, 15m in total; 2m unknown\n")
 }
 
 func TestDescriptionShowsSilencedAndExcusedTime(t *testing.T) {
@@ -363,6 +367,15 @@ func TestDescriptionShowsSilencedAndExcusedTime(t *testing.T) {
 	out, _ := rollcall.Run(t, exit.Failed, "status", "web")
 	wantAll(t, out, "Outages in the last 90 days: 1, 3m in total; 7m more silenced; 15m excused\n"+
 		"  2027-01-15 07:00 UTC  10m, 7m of it silenced, incident 3\n")
+}
+
+func TestDescriptionSaysThatAFailedCheckPassesAgain(t *testing.T) {
+	web := troubled(thing.Service, "web", thing.Flapping)
+	in := wire.Incident{Failures: []wire.Failure{{ID: "web-1", Text: "web-1 is unhealthy", PassesAgain: true}}}
+	(&fakeNode{things: []wire.Thing{web}, others: map[string]any{wire.PathDescribe: wire.Description{Thing: web, Incidents: []wire.Incident{in}}}}).start(t)
+
+	out, _ := rollcall.Run(t, exit.Failed, "status", "web")
+	wantAll(t, out, "web-1 is unhealthy; its check passes again\n")
 }
 
 func TestControlCharactersStayText(t *testing.T) {
