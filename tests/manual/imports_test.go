@@ -110,7 +110,7 @@ internal/node/backups: api api/wire raftstore raftstore/datadir registry interna
 internal/node/config: api api/consul api/dns api/wire gossip raftstore/datadir registry internal/backup internal/incident/* internal/membership internal/peer internal/secret
 internal/node: internal/node/* api api/consul api/dns api/wire gossip raftstore raftstore/datadir registry registry/watch internal/catalog internal/catalog/ownhost internal/collector internal/membership internal/peer internal/secret internal/backup internal/status internal/telemetry internal/incident internal/incident/* internal/advice
 clientsdk/rollcalltest: api api/wire clientsdk internal/node internal/node/config registry internal/sdk/*
-internal/agent/probe: clientsdk internal/catalog internal/sdk/*
+internal/agent/probe: api/wire clientsdk internal/catalog internal/sdk/*
 internal/agent/state: internal/agent/probe internal/catalog
 internal/agent/failover: api/wire clientsdk internal/sdk/*
 internal/agent/link: api/wire clientsdk internal/catalog internal/sdk/*
