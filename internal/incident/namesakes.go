@@ -56,6 +56,9 @@ func (s *subject) succeedNamesake(id string) {
 	former.members.makeup = ofNothing
 	former.lacks = Lacks{}
 	former.passRecord(s)
+	if former.record != nil { // the subject has its own, and nothing would ever end this one
+		former.end(wire.OutcomeRetired)
+	}
 	former.touch()
 
 	s.placeExpectation()

@@ -108,12 +108,14 @@ func TestUpgradedAgentTurnsInstancesIntoWatchers(t *testing.T) {
 		restart = "leave agent:w1; 5s; agent w1; "
 	)
 	for name, script := range map[string]string{
-		"quietly":                 before + restart + `watches w1 shop; 1h; news:; open:`,
-		"also under a minimum":    `expect service shop min=1;` + before + restart + `watches w1 shop; 1h; news:; open:`,
-		"also without a restart":  `expect service shop min=1;` + before + `watches w1 shop; 1h; news:; open:`,
-		"a slow one is back":      before + `leave agent:w1; 5m; news: shop@w1 missing; agent w1; watches w1 shop; 2s; open:`,
-		"an open outage goes on":  before + `critical shop@w1; 1m; paged: service shop;` + restart + `doubts w1 shop; 5m; paged:; pass shop@w1; 1m; paged: service shop recovered`,
-		"also in place":           before + `critical shop@w1; 1m; paged: service shop; doubts w1 shop; 5m; paged:; pass shop@w1; 1m; paged: service shop recovered; open:`,
+		"quietly":                before + restart + `watches w1 shop; 1h; news:; open:`,
+		"also under a minimum":   `expect service shop min=1;` + before + restart + `watches w1 shop; 1h; news:; open:`,
+		"also without a restart": `expect service shop min=1;` + before + `watches w1 shop; 1h; news:; open:`,
+		"a slow one is back":     before + `leave agent:w1; 5m; news: shop@w1 missing; agent w1; watches w1 shop; 2s; open:`,
+		"an open outage goes on": before + `critical shop@w1; 1m; paged: service shop;` + restart + `doubts w1 shop; 5m; paged:; pass shop@w1; 1m; paged: service shop recovered`,
+		"also in place":          before + `critical shop@w1; 1m; paged: service shop; doubts w1 shop; 5m; paged:; pass shop@w1; 1m; paged: service shop recovered; open:`,
+		"the last of two leaves no incident behind": before + `agent w2; doubts w2 shop; critical shop@w1; 1m;` + restart + `
+			doubts w1 shop; 1s; pass shop@w1 shop@w2; 1h; open:`,
 		"a rollback is quiet too": oneWatcher + restart + `runs w1 shop; 1h; news:; open:`,
 		"and continues an outage": watchedDown + restart + `runs w1 shop; 1m; paged: service shop recovered; open:`,
 		"and back, without a gap": `expect service shop min=1;` + oneWatcher + `runs w1 shop; 1h; news:; open:`,
