@@ -106,18 +106,27 @@ test('a watched service and one that runs keep their pages apart under one name'
   await tab.expectText('[aria-label=Instances] .row-id', /^shop-1$/);
 });
 
-test('a check that passes again reads as a past failure while its incident is open', async (t) => {
+test('a check that passes again reads as a past failure while its incident is flapping', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
-  const { broken } = await watchShop(t, node, ['east', 'west']);
-  await tab.visit('#/', /./);
-  await tab.expectText('[data-service=shop] header p', /^watched by 2 agents$/);
+  const { broken } = await watchShop(t, node, ['east']);
 
-  broken.add('/east').add('/west');
-  await tab.expectText('.failures', /^(shop@\w+ has been unhealthy since .*){2}$/);
+  /** @param {string} want */
+  const awaitState = (want) => eventually(async () => assert.equal((await node.request('GET', '/v1/leases/shop@east')).state, want));
+  const isFlapping = async () => (await node.request('GET', '/v1/incidents')).incidents[0]?.flapping;
+  await awaitState('alive');
+  for (let round = 0; round < 10 && !(await isFlapping()); round++) {
+    broken.add('/east');
+    await awaitState('draining');
+    broken.clear();
+    await awaitState('alive');
+  }
 
-  broken.delete('/east');
-  await tab.expectText('.failures', /^shop@west has been unhealthy since .* shop@east was unhealthy from .* Its check passes again\.$/);
+  await tab.visit('#/', /flapping/);
+  await tab.expectText('.failures', /^shop@east was unhealthy from .* Its check passes again\.$/);
+
+  broken.add('/east');
+  await tab.expectText('.failures', /^shop@east has been unhealthy since (?!.*passes again)/);
 });
 
 test('the line of a watched service is red in its listed outages, and dotted while nobody watched', async (t) => {

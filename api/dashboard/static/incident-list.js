@@ -9,7 +9,7 @@ import { href } from './router.js';
 import { unknownSince } from './store.js';
 import { thingHref, thingLink } from './things.js';
 import { html, isPhone, nothing, repeat, svg } from './ui.js';
-import { watchedName } from './watched.js';
+import { plainName, watchedName } from './watched.js';
 import { capitalize, formatCount, formatDuration, formatMoment, formatNumber, formatRoughly, joinWords, quote } from './words.js';
 
 /** @import { Failure, Incident, IncidentMailbox } from './incident.js' */
@@ -145,6 +145,6 @@ const PAGELESS = ['receiver', 'space', 'bootstrap', 'client', 'namespace'];
 export function kindAndLink(thing) {
   if (thing.kind === 'mail') return `Mail for ${thing.name}`;
   if (thing.kind === 'space') return 'The cluster';
-  if (thing.watched) return html`Watched service <a href=${thingHref({ ...thing, name: watchedName(thing.name) })}>${thing.name}</a>`;
+  if (thing.watched) return html`Watched service <a href=${thingHref({ ...thing, name: watchedName(thing.name) })}>${plainName(thing.name)}</a>`;
   return html`${capitalize(thing.kind)} ${PAGELESS.includes(thing.kind) ? thing.name : thingLink(thing)}`;
 }
