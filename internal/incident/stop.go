@@ -70,10 +70,16 @@ func (s *subject) noteStop(t *transition) {
 	e.capacity.account(s)
 }
 
-// forgetDeclaredStop retires a stopped service whose expectation was deleted since its last evaluation.
+// forgetDeclaredStop retires a stopped or unwatched service whose expectation was deleted since its last evaluation.
 func (s *subject) forgetDeclaredStop() {
-	if r := s.record; r.counts.declared && !s.isExpected() {
-		r.stop = nil
+	r := s.record
+	if !r.counts.declared || s.isExpected() {
+		return
+	}
+
+	r.stop = nil
+	if s.isUnwatched() {
+		s.departure = departedForGood
 	}
 }
 

@@ -135,6 +135,10 @@ func TestTimeWithoutAWatcherIsLogged(t *testing.T) {
 		"so does a dismissal":  oneWatcher + `leave shop@w1; 1m; dismiss; 1s; phases: service shop unwatched 300-360, service shop retired 360-`,
 		"and the retirement of the machine": oneWatcher + `kill agent:w1; 1m; dismiss; 1s
 			phases: machine w1 retired 360-, service shop unwatched 300-360, service shop retired 360-`,
+		"and the deletion of its expectation": oneWatcher + `expect service shop min=1; leave shop@w1; 1m; paged: service shop; withdraw service shop; 1s
+			phases: service shop unwatched 300-360, service shop retired 360-`,
+		"but not a change of that": oneWatcher + `expect service shop min=1; leave shop@w1; 1m; expect service shop min=2; 1s
+			phases: service shop unwatched 300-`,
 		"it lasts until the first pass": oneWatcher + `leave shop@w1; 1m; doubts w1 shop; 2s; pass shop@w1; 1s; phases: service shop unwatched 300-362`,
 		"or until a failure that lasts": oneWatcher + `leave shop@w1; 1m; doubts w1 shop; 20s; phases: service shop unwatched 300-360`,
 		"a dismissed outage too":        watchedDown + `dismiss; 29s; leave shop@w1; 1s; phases: service shop outage 300-360, service shop unwatched 360-`,
