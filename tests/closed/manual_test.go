@@ -113,7 +113,11 @@ func waysOfYAML(t *testing.T, source, text string) []way {
 	case isComposeFile:
 		return waysOfComposeText(t, source, text)
 	case top["services"] != nil || top["checks"] != nil:
-		return []way{wayOfFile(source, text, "agent", "--services")}
+		w := wayOfFile(source, text, "agent", "--services")
+		if tokenFile.MatchString(text) {
+			w.args = append(w.args, "--secrets-dir", "secrets")
+		}
+		return []way{w}
 	case slices.ContainsFunc(keys, isSetting):
 		return []way{wayOfFile(source, text, "server", "--config")}
 	case slices.ContainsFunc(keys, isChartValue):

@@ -29,6 +29,9 @@ var (
 
 	// receiverFile matches the file with a receiver's URL or key.
 	receiverFile = regexp.MustCompile(`@([\w./-]+\.(url|key))`)
+
+	// tokenFile matches the file that a check takes from --secrets-dir.
+	tokenFile = regexp.MustCompile(`bearer_token_file: ([\w-]+)`)
 )
 
 // supply fills the machine's root directory for a way, and returns the variables of its process.
@@ -57,6 +60,9 @@ func (m *machine) supply(w way) map[string]string {
 
 	for _, file := range receiverFile.FindAllStringSubmatch(fmt.Sprint(m.settings), -1) {
 		m.create(file[1], receiverSecret(file[1]))
+	}
+	for _, file := range tokenFile.FindAllStringSubmatch(w.text, -1) {
+		m.create(path.Join(m.settings["secrets-dir"], file[1]), "a-token")
 	}
 	if file := m.settings["audit-log"]; file != "" {
 		m.create(file, "")
