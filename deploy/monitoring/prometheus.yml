@@ -24,7 +24,7 @@ scrape_configs:
     static_configs:
       - targets: ["s1.example:7700", "s2.example:7700", "s3.example:7700"]
 
-  # The --monitor-addr of agents, for their checks. Never put them into the job of a cluster.
+  # The --monitor-addr of agents, for their checks. The alerts take every target of a cluster's job for a node.
   - job_name: rollcall-agents
     static_configs:
       - targets: ["watcher1.example:7704", "watcher2.example:7704"]

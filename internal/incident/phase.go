@@ -208,7 +208,7 @@ func (s *subject) followDeparture(d departure) (next int64) {
 	}
 
 	switch {
-	case s.isStopped(): // with its agent, which may have been all that watched it
+	case s.isStopped(): // its last server has left with the agent
 		s.beginPhase(s.newIdentity(), Phase{Kind: PhaseRetired, From: s.wall(s.record.stop.At)})
 	case d == departedForGood:
 		s.retire(s.newIdentity())

@@ -27,19 +27,19 @@ func (l *Lease) isWatcher() bool {
 	return isWatched && l.Kind.Serves(l.Service)
 }
 
-// reports is false for a lease that is absent, drained or held.
+// reports tells whether a watcher gives a result. One that is absent, drained or held does not.
 func (l *Lease) reports() bool { return l.State == Healthy || l.State == Critical }
 
 // watchers is what a watched service knows of its watchers.
 type watchers struct {
 	reporting int
 
-	// These describe the last one that has gone, and are zero while one reports.
+	// These fields describe the watcher that went last. They are zero while a watcher reports.
 	lastID   string
 	heardAt  int64  // when it was last known to live
 	diedWith string // the id of the agent with which it has died, or ""
 
-	backAt int64 // when one last reported after none had
+	backAt int64 // when a watcher ended the latest time without any
 }
 
 // isUnwatched reports whether the subject is a watched service on which no watcher reports.
@@ -90,7 +90,7 @@ func (s *subject) loseLastWatcher(t *transition) {
 	}
 }
 
-// requiredWatchers is required for a watched service without a minimum.
+// requiredWatchers returns how many watchers must see an undeclared service pass. Without a watcher no outage begins.
 func (s *subject) requiredWatchers() int {
 	r := s.record
 	if r.outage.isOpen() || r.warning.hasFailures() && !s.isUnwatched() {

@@ -2,7 +2,6 @@ package params
 
 import (
 	"cmp"
-	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/problem"
@@ -63,19 +62,7 @@ func (q *Query) optionalTime(name string) time.Time {
 }
 
 // ReportNames returns the names of the things that a report selects.
-func (q *Query) ReportNames() []string {
-	names := slices.DeleteFunc(slices.Clone(q.Values[Name]), func(name string) bool { return name == "" })
-	if len(names) > wire.MaxReportNames {
-		q.Fail(Name, "%d names: at most %d; leave them out to get all things", len(names), wire.MaxReportNames)
-	}
-
-	for _, name := range names {
-		if complaint := IsSearch(name); complaint != "" {
-			q.Fail(Name, "name %s: %s", problem.Quote(name), complaint)
-		}
-	}
-	return names
-}
+func (q *Query) ReportNames() []string { return q.repeated(Name, wire.MaxReportNames, IsSearch) }
 
 // WantsCSV reports whether the format of a report is CSV.
 func (q *Query) WantsCSV() bool {

@@ -202,17 +202,24 @@ func (q *Query) Limit() int {
 	return int(q.Integer(Limit, 1, wire.MaxLimit, 0))
 }
 
-// Tags returns the tags that a lease must have, sorted, each once.
-func (q *Query) Tags() []string {
-	tags := slices.DeleteFunc(slices.Clone(q.Values[Tag]), func(tag string) bool { return tag == "" })
-	if len(tags) > wire.MaxTags {
-		q.Fail(Tag, "%d tags: at most %d", len(tags), wire.MaxTags)
+// repeated returns the values of a parameter that may be given up to limit times. It leaves out empty ones.
+func (q *Query) repeated(name string, limit int, rule func(string) string) []string {
+	values := slices.DeleteFunc(slices.Clone(q.Values[name]), func(value string) bool { return value == "" })
+	if len(values) > limit {
+		q.Fail(name, "%d %ss: at most %d", len(values), name, limit)
 	}
-	for _, tag := range tags {
-		if complaint := isTag(tag); complaint != "" {
-			q.Fail(Tag, "tag %s: %s", problem.Quote(tag), complaint)
+
+	for _, value := range values {
+		if complaint := rule(value); complaint != "" {
+			q.Fail(name, "%s %s: %s", name, problem.Quote(value), complaint)
 		}
 	}
+	return values
+}
+
+// Tags returns the tags that a lease must have, sorted, each once.
+func (q *Query) Tags() []string {
+	tags := q.repeated(Tag, wire.MaxTags, isTag)
 	slices.Sort(tags)
 	return slices.Compact(tags)
 }

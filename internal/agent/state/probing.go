@@ -97,7 +97,7 @@ func (s *Store) probeInTurn(ctx context.Context, c catalog.Check) (o outcome) {
 
 // refuses reports whether p has a command that must not run, or secrets that it must not send.
 func (s *Store) refuses(p *catalog.Probe) bool {
-	if len(p.Args) > 0 {
+	if isCommand(p) {
 		return s.cfg.MayRun == nil || !s.cfg.MayRun(p.Args)
 	}
 	return p.SendsSecrets() && (s.cfg.MaySendSecrets == nil || !s.cfg.MaySendSecrets(p))
